@@ -9,9 +9,16 @@ from typing import Final
 
 from compute.exact.transformer.decoder import KeyValueCache
 from compute.exact.transformer.layers import Tokens
+from p2p_aios.system import memory
 
-KEPT_BYTES_MAX: Final = 512 << 20
+KEPT_ONE_OF: Final = 8
+"""Kept caches take one part in so many of the memory that would be free without them."""
 KEPT_CACHES_MAX: Final = 64
+
+
+def cache_room(tokens: int) -> int:
+    """Round up to the whole blocks in which a cache takes memory."""
+    return -(-tokens // 64) * 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +33,7 @@ class KeptCaches:
 
     def __init__(self, opening: KeyValueCache, token_bytes: int) -> None:
         """opening: it holds nothing of a caller, and serves all."""
-        self._opening, self._tokens_max = opening, KEPT_BYTES_MAX // token_bytes
+        self._opening, self._token_bytes = opening, token_bytes
         self._kept: list[_KeptCache] = []
 
     def resume(self, caller: bytes | None, prompt: Tokens, room: int) -> KeyValueCache:
@@ -39,12 +46,23 @@ class KeptCaches:
         """It replaces the earlier turns of its chat. Of one too long, the beginning is kept."""
         if caller is None:
             return
-        length = min(len(cache.tokens), self._tokens_max)
+        most = (memory.free_bytes() // self._token_bytes + self._count_room()) // KEPT_ONE_OF
+        length = min(len(cache.tokens), most - most % cache_room(1))
         self._kept = [
             kept
             for kept in self._kept
             if kept.caller != caller or kept.prompt != cache.tokens[: len(kept.prompt)]
         ][1 - KEPT_CACHES_MAX :]
-        while length + sum(len(kept.cache.tokens) for kept in self._kept) > self._tokens_max:
+        while cache_room(length) + self._count_room() > most:
             del self._kept[0]
-        self._kept.append(_KeptCache(caller, prompt, cache.fork(length, length)))
+        if length:
+            self._kept.append(_KeptCache(caller, prompt, cache.fork(length, length)))
+
+    def give_way(self, size: int) -> None:
+        """Forget all, if a cache of so many bytes fits only in their place."""
+        free = memory.free_bytes()
+        if free < memory.with_margin(size) <= free + self._count_room() * self._token_bytes:
+            self._kept.clear()
+
+    def _count_room(self) -> int:
+        return sum(cache_room(len(kept.cache.tokens)) for kept in self._kept)

@@ -10,6 +10,7 @@ from compute.answers.json_schemas import read_schema
 from compute.answers.narrowings import Narrowing
 from compute.answers.skills import (
     COUNT,
+    GGUF_INPUT_BYTES_MAX,
     NUMBER_MAX,
     SEED,
     TEXT,
@@ -28,11 +29,17 @@ from compute.answers.tool_calls import CallingForm
 from compute.answers.tool_prompts import encode_question
 from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
+from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.decoder import Decoder, shared_length
 from compute.exact.transformer.sampling import TokenSampling
 from compute.pretrained.api import ROLES
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import CHAT_TOKENS_MAX, LONG_CHAT_TOKENS_MAX, Skill
+from p2p_aios.types.answers import (
+    CHAT_TOKENS_MAX,
+    LONG_CHAT_TOKENS_MAX,
+    LONG_INPUT_BYTES_MAX,
+    Skill,
+)
 
 STOPS_MAX: Final = 64
 STOP_CHARS_MAX: Final = 256
@@ -84,6 +91,17 @@ class WritingSkill(TransformerSkill, ABC):
         _OUTPUT,
     )
 
+    @property
+    def context(self) -> int:
+        """The most tokens of a prompt with its answer. It is the same on every machine."""
+        sizes = self.pretrained.architecture
+        return sizes.context if sizes.is_gguf else min(sizes.context, LONG_CHAT_TOKENS_MAX)
+
+    @property
+    def input_bytes_max(self) -> int:
+        """Of a question, as canonical JSON."""
+        return GGUF_INPUT_BYTES_MAX if self._arithmetic == GGUF_VERSION else LONG_INPUT_BYTES_MAX
+
     def open_writer(self) -> AnswerWriter:
         decoder = self.pretrained.load(Decoder, self._arithmetic).adapted(self.factors())
         return AnswerWriter(decoder, self.pretrained.coder, self._opening())
@@ -110,8 +128,8 @@ class WritingSkill(TransformerSkill, ABC):
 
     def _follow(self, prompt: list[int], asked: ReadQuestion, what: str) -> GrowingAnswer:
         arguments, sizes, start = asked.arguments, self.pretrained.architecture, len(prompt)
-        most = CHAT_TOKENS_MAX if asked.question.version == 1 else LONG_CHAT_TOKENS_MAX
-        context = min(sizes.context, most)
+        is_first = asked.question.version == 1
+        context = min(self.context, CHAT_TOKENS_MAX) if is_first else self.context
         if start + min(1, arguments["max_tokens"]) > context:
             why = f"the {what} has {start:,} tokens, but with its answer only {context:,} fit"
             raise Invalid("context_exceeded", why)
@@ -198,11 +216,12 @@ class ChatSkill(WritingSkill):
 
     def _with_usable_tools(self, read: Json, arguments: Json) -> Json:
         """Tools that the model need not call never cause a refusal: they are left out instead."""
-        coder, sizes = self.coder, self.pretrained.architecture
+        coder = self.coder
         try:
             offered = read | tools.read_offer(arguments)
-            encode_input(offered | {"seed": NUMBER_MAX})  # A row of a batch also holds its seed.
-            room = min(sizes.context, LONG_CHAT_TOKENS_MAX) - len(encode_question(coder, offered))
+            # A row of a batch also holds its seed.
+            encode_input(offered | {"seed": NUMBER_MAX}, self.input_bytes_max)
+            room = self.context - len(encode_question(coder, offered))
             check_grammar(CallingForm(coder, offered).lark(self.version))
         except Invalid:
             return read

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from compute.answers.caches import KeptCaches
+from compute.answers.caches import KeptCaches, cache_room
 from compute.answers.grammar import TokenGrammar
 from compute.answers.skills import DECIMALS, Json
 from compute.exact.quantize import Float64s
@@ -12,12 +12,14 @@ from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.layers import Tokens
 from compute.exact.transformer.sampling import TokenSampling, likeliest, log_probabilities, restrict
 from compute.pretrained.api import TextCoder
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system import memory
 
 PROMPT_STEP: Final = 128
 """Tokens of prompts in one step. Between two steps, others go on and a caller can leave."""
-RUNNING_BYTES_MAX: Final = 2 << 30
-"""Of the caches of all answers in progress. Further answers wait; a larger one runs alone."""
+RUNNING_ONE_OF: Final = 4
+"""The caches of all answers in progress take one part in so many of the memory that would be free
+without them. Further answers wait; a larger one runs alone."""
 
 
 @dataclass(slots=True)
@@ -45,8 +47,8 @@ class GrowingAnswer:
     """What may be shown. It only grows."""
     logprobs: list[Json] = field(default_factory=list)
     output: Json | None = None
-    fault: Invalid | None = None
-    """Its pass has overflowed, or its grammar failed. Only this answer ends, without an output."""
+    fault: Invalid | Unavailable | None = None
+    """Its pass has overflowed, its grammar failed, or memory is short. Only this answer ends."""
 
     @property
     def is_prompt_scored(self) -> bool:
@@ -68,7 +70,8 @@ class AnswerWriter:
 
     def advance(self) -> None:
         """One pass for all: a token more for those that answer, a part of the others' prompts."""
-        answers = self._admit()
+        if not (answers := self._admit()):
+            return
         rests = [answer.tokens[len(answer.cache.tokens) :] for answer in answers]
         share = max(1, PROMPT_STEP // max(1, sum(len(rest) > 1 for rest in rests)))
         pieces = [rest[:share] for rest in rests]
@@ -86,18 +89,31 @@ class AnswerWriter:
                     answer.fault = fault
 
     def _admit(self) -> list[GrowingAnswer]:
-        room, admitted = RUNNING_BYTES_MAX // self._decoder.token_bytes, list[GrowingAnswer]()
+        """Those that run, and in their order those for which there is memory now."""
+        held, admitted = 0, list[GrowingAnswer]()
         for answer in self.answers.values():
-            if (room := room - answer.end) < 0 and admitted:
-                break
+            size = cache_room(answer.end) * self._decoder.token_bytes
+            if not answer.cache.tokens:
+                if admitted and RUNNING_ONE_OF * (held + size) > memory.free_bytes() + held:
+                    break
+                try:
+                    self._open_cache(answer, size)
+                except Unavailable as fault:
+                    answer.fault = fault.again()
+                    continue
+            held += size
             admitted.append(answer)
-            if answer.cache.tokens:
-                continue
-            known = answer.tokens[:1] if answer.is_prompt_scored else answer.tokens
-            answer.cache = self._kept.resume(answer.caller, known, answer.end)
-            if answer.is_prompt_scored:
-                answer.logprobs.append(self._describe(known[0], None) | {"top_logprobs": []})
         return admitted
+
+    def _open_cache(self, answer: GrowingAnswer, size: int) -> None:
+        """Raises as `require_memory`. To shorten the answer would give another one."""
+        self._kept.give_way(size)
+        what = f"the attention cache for {answer.end:,} tokens"
+        memory.require_memory(size, what, "shorten the prompt, or lower `max_tokens`")
+        known = answer.tokens[:1] if answer.is_prompt_scored else answer.tokens
+        answer.cache = self._kept.resume(answer.caller, known, answer.end)
+        if answer.is_prompt_scored:
+            answer.logprobs.append(self._describe(known[0], None) | {"top_logprobs": []})
 
     def _take(self, answer: GrowingAnswer, place: int, logits: Float64s) -> None:
         """logits: of the token at this place."""

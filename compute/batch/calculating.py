@@ -14,14 +14,19 @@ from compute.batch.concealing import is_concealing
 from compute.batch.parts import RowResult
 from compute.batch.task import RowTask, one_for_each
 from compute.engines import find_format, find_task, load_code, require_engine
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.windows import is_large
+from p2p_aios.system.memory import require_memory
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.pretrained import AllowedBases
 
 LOADED_MAX: Final = 2
-"""Models that a process keeps."""
+"""Models that a process keeps. Only one large model has its weights."""
 _TURN: Final = threading.Lock()
+_LARGE_TURN: Final = threading.Lock()
+"""A row of a large model takes minutes, for which no other audit can wait."""
 _WITH_WEIGHTS: Final = WeakSet[RowTask]()
+_LARGE_WITH_WEIGHTS: Final = WeakSet[RowTask]()
 _DEFECTS: Final = (
     ArithmeticError,
     AssertionError,
@@ -84,21 +89,40 @@ def answer_rows(
     """Calculate rows. A bad one gets an error as its result.
 
     Raises Invalid only if this machine cannot run the model, and Unavailable as `open_engine` and
-    `check_overtime`.
+    `check_overtime`. Unavailable(`memory_exhausted`) has `Trait.UNFIT`, and is never a result.
     """
     task = open_engine(spec, tuple(blobs), allowed)
-    with _TURN, _naming_defects(spec):
-        if task not in _WITH_WEIGHTS:
+    with _LARGE_TURN if is_large(spec.base) else _TURN, _naming_defects(spec):
+        if is_large(spec.base):
+            _load_alone(task)
+        elif task not in _WITH_WEIGHTS:
             task.load()
             _WITH_WEIGHTS.add(task)
         return one_for_each(rows, task.answer(rows))
 
 
+def _load_alone(task: RowTask) -> None:
+    if task in _LARGE_WITH_WEIGHTS:
+        return
+    while _LARGE_WITH_WEIGHTS:
+        _LARGE_WITH_WEIGHTS.pop().unload()
+    require_memory(task.base_bytes, task.title, "stop other programs, or use a smaller model")
+    task.load()
+    _LARGE_WITH_WEIGHTS.add(task)
+
+
 @contextmanager
 def _naming_defects(spec: EngineSpec) -> Iterator[None]:
-    """A defect would only repeat itself. As an Invalid, it lets a worker hand the part back."""
+    """A defect or a lack of memory would only repeat itself, so a worker hands the part back."""
     try:
         yield
+    except MemoryError:
+        why = "this machine has too little memory for the model with these rows"
+        raise Unavailable("memory_exhausted", why, Trait.FULL, Trait.UNFIT) from None
+    except Unavailable as fault:
+        if fault.has(Trait.FULL):
+            fault.mark(Trait.UNFIT)
+        raise
     except _DEFECTS as defect:
         why = f"the engine {spec.engine.title} has a defect"
         log.error(why, exc_info=not is_concealing())

@@ -116,6 +116,10 @@ class RowTask(ABC):
         """Load the weights, so that their fault is never taken for that of a row."""
         load_weights(self.skill)
 
+    def unload(self) -> None:
+        """Free the memory of the weights, until the next `load`."""
+        vars(self).pop("skill", None)
+
     def takes_rows(self, count: int) -> bool:
         """Tell whether a part may have so many rows."""
         return self.model.takes_rows(count)
@@ -172,6 +176,16 @@ class RowTask(ABC):
     @property
     def title(self) -> str:
         return self.model.title
+
+    @property
+    def base_bytes(self) -> int:
+        """About what a worker must download and hold of its pretrained base."""
+        return 2 * self.model.base.parameters if self.model.base else 0
+
+    @property
+    def knows_work(self) -> bool:
+        """Whether `estimate_work` is close enough to refuse a part for its time."""
+        return False
 
     @property
     def slowness(self) -> int:

@@ -11,24 +11,31 @@ def count_cores(root: Path = Path("/")) -> int:
 
 
 def _read_quotas(root: Path) -> Iterator[int]:
-    """The quotas of its groups and of all groups above them, in cgroups of version 2 and 1."""
+    for version, group in list_groups("cpu", root):
+        if version == 2:
+            quota, _, period = read_setting(group / "cpu.max").partition(" ")
+        else:
+            quota = read_setting(group / "cpu.cfs_quota_us")
+            period = read_setting(group / "cpu.cfs_period_us")
+        if quota.isdecimal() and period.isdecimal():
+            yield int(quota) // int(period)
+
+
+def list_groups(controller: str, root: Path) -> Iterator[tuple[int, Path]]:
+    """List the cgroups of this process and all above them, each as its version and its folder."""
     mount = root / "sys/fs/cgroup"
-    for line in _read(root / "proc/self/cgroup").splitlines():
+    for line in read_setting(root / "proc/self/cgroup").splitlines():
         _, controllers, name = line.split(":", 2)
         own = Path(name.lstrip("/"))
         for group in (own, *own.parents):
             if not controllers:
-                quota, _, period = _read(mount / group / "cpu.max").partition(" ")
-            elif "cpu" in controllers.split(","):
-                quota = _read(mount / "cpu" / group / "cpu.cfs_quota_us")
-                period = _read(mount / "cpu" / group / "cpu.cfs_period_us")
-            else:
-                break
-            if quota.isdecimal() and period.isdecimal():
-                yield int(quota) // int(period)
+                yield 2, mount / group
+            elif controller in controllers.split(","):
+                yield 1, mount / controller / group
 
 
-def _read(file: Path) -> str:
+def read_setting(file: Path) -> str:
+    """Read a file of the kernel. Empty if this system lacks it."""
     try:
         return file.read_text().strip()
     except OSError:

@@ -16,14 +16,14 @@ from compute.exact.float32 import reference
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.sampling import likeliest
 from compute.hub.batching import Batcher, BatchLimits
-from compute.pretrained.bases import open_base
+from compute.pretrained.bases import find_base, open_base
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system import memory
 from p2p_aios.types.answers import ModelQuestion, Skill
 from tests.compute.pretrained.tiny import BERT, LLAMA, change, write_pretrained
 from tests.compute.pretrained.tuning import chat
 
-TOKEN_BYTES = 4 * 2 * 2 * 17
 DRAWN = {"temperature": 2, "max_tokens": 30}
 
 
@@ -154,9 +154,16 @@ def test_only_the_same_caller_goes_on_from_its_cache(base, passes):
     assert passes == [[43], [43], [51], [51], [8]]
 
 
-@pytest.mark.parametrize("limit", [("KEPT_CACHES_MAX", 2), ("KEPT_BYTES_MAX", 100 * TOKEN_BYTES)])
-def test_the_oldest_cache_makes_room(base, passes, monkeypatch, limit):
-    monkeypatch.setattr(caches, *limit)
+def leave_free(monkeypatch, base, tokens):
+    size = tokens * find_base(base).load(Decoder).token_bytes
+    monkeypatch.setattr(memory, "free_bytes", lambda: size)
+
+
+@pytest.mark.parametrize(("count", "tokens"), [(2, 1 << 20), (64, 1200)])
+def test_the_oldest_cache_makes_room(base, passes, monkeypatch, count, tokens):
+    """An eighth of 1,200 tokens would hold three prompts, but holds only two blocks."""
+    monkeypatch.setattr(caches, "KEPT_CACHES_MAX", count)
+    leave_free(monkeypatch, base, tokens)
     engine = Engine(base)
     for letter in "abbacab":
         run(engine, asking(letter * 40), caller=b"a")
@@ -164,9 +171,29 @@ def test_the_oldest_cache_makes_room(base, passes, monkeypatch, limit):
 
 
 def test_answers_wait_for_memory_but_not_for_a_long_prompt(base, passes, monkeypatch):
-    monkeypatch.setattr(writing, "RUNNING_BYTES_MAX", 200 * TOKEN_BYTES)
+    leave_free(monkeypatch, base, 900)
     run(Engine(base), *(asking(prompt=[1] * length) for length in (150, 10, 250)))
     assert passes == [[64, 10], [86], [128], [122]]
+
+
+def test_an_answer_that_does_not_fit_fails_alone_and_is_no_finding(base, monkeypatch):
+    engine, long, short = Engine(base), asking("a", max_tokens=200), asking("a")
+    digest = engine.answer(short).digest
+    leave_free(monkeypatch, base, 250)
+    steps = engine.step({0: long, 1: short}, (), {1: b"a"})
+    assert steps[1].digest == digest
+    for ask in (steps[0].require, partial(engine.answer, long)):
+        with pytest.raises(Unavailable, match=r"memory_exhausted: .* 206 tokens needs 1 MiB"):
+            ask()
+
+
+@pytest.mark.parametrize(("tokens", "read"), [(200, 43), (2000, 1)])
+def test_kept_caches_give_way_only_if_that_can_help(base, passes, monkeypatch, tokens, read):
+    run(engine := Engine(base), asking("a" * 40), caller=b"a")
+    leave_free(monkeypatch, base, 250)
+    engine.step({0: asking("b", max_tokens=tokens)})
+    run(engine, asking("a" * 40), caller=b"a")
+    assert passes[-1] == [read]
 
 
 async def test_each_turn_goes_to_the_engine_that_has_its_cache(base, passes, nursery):

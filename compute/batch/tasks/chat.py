@@ -36,6 +36,7 @@ from compute.answers.skills import (
     parse_object,
     read_number,
 )
+from compute.answers.tool_prompts import encode_question
 from compute.batch.blocks import (
     NEEDS_UPGRADE,
     InputRow,
@@ -49,7 +50,7 @@ from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.requests import read_body, read_requests
 from compute.batch.task import BYTES_PER_TOKEN, FRAME_BYTES, RowTask
 from compute.batch.writing import AnsweredBlocks, WrittenOutput, find_error
-from compute.exact.transformer.architecture import TERMS_MAX
+from compute.exact.transformer.architecture import TERMS_MAX, Architecture
 from compute.models.overtime import check_overtime
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import ModelQuestion, Skill
@@ -60,8 +61,12 @@ _TOOLS_SINCE: Final = 3
 _NO_TOOLS_YET: Final = "The tools were not used: they need upgraded workers, or --local."
 _DECODING_COST: Final = 3
 """A token of an answer takes as long as so many of a prompt."""
+_BYTE_PERCENT: Final = 250
+"""The time to fetch a byte of weights or of a cache, against that of a multiplication."""
 _GRAMMAR_PERCENT: Final = 120
 """The time of a token that follows a schema, against that of a free one."""
+_WORK_MAX: Final = 1 << 54
+"""Ten days. So the sums over a block of rows fit into 64 bits."""
 _TOKEN_BYTES: Final = 64
 _LOGPROB_BYTES: Final = 256
 _CALL_BYTES: Final = 160
@@ -90,6 +95,14 @@ class ChatTask(RowTask):
     @property
     def rows_together(self) -> int:
         return 8
+
+    @property
+    def knows_work(self) -> bool:
+        return self.model.format == "gguf"
+
+    @property
+    def base_bytes(self) -> int:
+        return int(self.skill.pretrained.weights_bytes) if self.knows_work else super().base_bytes
 
     def takes_rows(self, count: int) -> bool:
         return count <= PART_CHATS_MAX and super().takes_rows(count)
@@ -126,7 +139,12 @@ class ChatTask(RowTask):
 
     def estimate_work(self, row: bytes) -> int:
         arguments, base = json.loads(row), self.model.base
-        decoding = _DECODING_COST * _answer_tokens(arguments)
+        if self.knows_work:
+            sizes = self.skill.pretrained.architecture
+            prompt = len(encode_question(self.skill.coder, arguments))
+            answer = min(self._answer_tokens(arguments), sizes.context - prompt)
+            return estimate_gguf_work(sizes, self.base_bytes, prompt, answer)
+        decoding = _DECODING_COST * self._answer_tokens(arguments)
         if "schema" in arguments or "tools" in arguments:
             decoding = decoding * _GRAMMAR_PERCENT // 100
         tokens = 1 + len(row) // BYTES_PER_TOKEN + decoding
@@ -136,10 +154,13 @@ class ChatTask(RowTask):
         arguments = json.loads(row)
         listed = 0 if arguments.get("logprobs") is None else 1 + int(arguments["logprobs"])
         frames = 2 * FRAME_BYTES + (CALLS_MAX * _CALL_BYTES if "tools" in arguments else 0)
-        return _answer_tokens(arguments) * (_TOKEN_BYTES + listed * _LOGPROB_BYTES) + frames
+        return self._answer_tokens(arguments) * (_TOKEN_BYTES + listed * _LOGPROB_BYTES) + frames
 
     def load(self) -> None:
         _ = self.skill, self._engine
+
+    def unload(self) -> None:
+        vars(self).pop("_engine", None)
 
     def answer(self, rows: Sequence[bytes]) -> list[RowResult]:
         results: dict[int, RowResult] = {}
@@ -155,7 +176,9 @@ class ChatTask(RowTask):
                         results[number] = RowResult(error="question_malformed")
                 running |= added.keys()
                 for number, step in self._engine.step(added).items():
-                    if step.fault is not None:
+                    if step.is_unavailable:  # Another machine would have a result.
+                        step.require()
+                    elif step.fault is not None:
                         results[number] = RowResult(error=step.fault[0])
                     elif step.output is not None:
                         results[number] = RowResult(canonical(step.output))
@@ -202,6 +225,10 @@ class ChatTask(RowTask):
     def _engine(self) -> Engine:
         return Engine(self.model)
 
+    def _answer_tokens(self, arguments: Json) -> int:
+        most = self.skill.context if self.knows_work else TERMS_MAX
+        return min(int(arguments.get("max_tokens") or 256), most)
+
     def _question(self, row: bytes) -> ModelQuestion:
         arguments = parse_object(row, "a row")
         seed = read_number(arguments, "seed", SEED) or 0
@@ -226,6 +253,18 @@ class ChatTask(RowTask):
         except Invalid:
             return False
         return True
+
+
+def estimate_gguf_work(sizes: Architecture, weights_bytes: int, prompt: int, answer: int) -> int:
+    """Estimate a chat of so many tokens on a slow core, in the unit of `RowTask.estimate_work`.
+
+    A prompt multiplies in blocks, at twice the usual speed. Each token of an answer waits for all
+    weights and for its cache. Every token attends to all before it.
+    """
+    attention = sizes.layers * sizes.heads * sizes.head_width * (prompt + answer) ** 2
+    fetched = answer * (weights_bytes + sizes.token_bytes * (prompt + answer // 2))
+    work = prompt * sizes.parameters // 2 + attention + fetched * _BYTE_PERCENT // 100
+    return min(work, _WORK_MAX)
 
 
 def write_response(value: bytes, id: str, model: str) -> Json | None:
@@ -277,14 +316,10 @@ def _find_needs(request: Json) -> tuple[bool, bool]:
 def _read_body(skill: ChatSkill, body: Json, version: int) -> ChatRow:
     arguments = chat_arguments(body, version)
     read = skill.read(arguments)
-    question = encode_input(read | {"seed": arguments.get("seed", 0)})
+    question = encode_input(read | {"seed": arguments.get("seed", 0)}, skill.input_bytes_max)
     # This finds a prompt that is too long, and a schema that gives no grammar.
     skill.begin(ReadQuestion(ModelQuestion(Skill.CHAT, question, version=version), read))
     remark = tools_remark(body, takes_functions="tools" in read).get("tools_unused", "")
     if remark and version < _TOOLS_SINCE:
         remark = _NO_TOOLS_YET
     return ChatRow(question, remark, skill.list_narrowings(version, read))
-
-
-def _answer_tokens(arguments: dict[str, Any]) -> int:
-    return min(int(arguments.get("max_tokens") or 256), TERMS_MAX)

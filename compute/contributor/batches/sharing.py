@@ -1,4 +1,5 @@
 """Shares the rows of a part among actors: on Ray one for each core, if no other batch runs.
+The chats of a large model get one actor on each machine, so its weights are in memory once.
 
 An actor gets rows only after it has loaded the model. So a machine that is slow, full or switched
 off keeps its own actors waiting, and no part.
@@ -24,6 +25,7 @@ from compute.contributor.pool.actors import (
     WorkKind,
 )
 from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.ledger.compute.windows import is_large
 from p2p_aios.storage.objects.part_keys import PartKey
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import AllowedBases
@@ -66,6 +68,7 @@ def _calculate(
     work = ModelWork(part.spec, opened.blobs, allowed)
     sent = work if key is None else EncryptedWork(part.spec, key.encrypt(work))
     run = PartRun(WorkKind.BATCH, (part.batch, part.spec), sent, shown)
+    run.is_large = part.spec.engine.task == "chat" and is_large(part.spec.base)
     is_cut = pool.machines.is_ray and not _is_light(part, work)
     return _SharedPart(pool, run, opened.rows, is_cut, key).calculate()
 
@@ -86,7 +89,8 @@ class _SharedPart:
         key: ActorKey | None,
     ) -> None:
         self._pool, self._run, self._rows, self._key = pool, run, len(rows), key
-        self._pieces = PartPieces(rows, sum(pool.cores.values()) if is_cut else 0)
+        actors = len(pool.cores) if run.is_large else sum(pool.cores.values())
+        self._pieces = PartPieces(rows, actors if is_cut else 0)
         self._given: dict[object, RowPiece] = {}
         """By call."""
         self._deaths: Counter[PoolMachine] = Counter()
@@ -112,7 +116,8 @@ class _SharedPart:
 
     def _count_share(self, machine: PoolMachine) -> int:
         batches = sum(run.kind is WorkKind.BATCH for run in self._pool.runs)
-        actors = -(-self._pool.cores[machine] // batches) if self._pool.machines.is_ray else 1
+        is_spread = self._pool.machines.is_ray and not self._run.is_large
+        actors = -(-self._pool.cores[machine] // batches) if is_spread else 1
         return max(0, actors - len(self._faults[machine]))
 
     def _hand_out(self, machine: PoolMachine) -> None:

@@ -68,6 +68,8 @@ class PartRun:
     work: Callable[..., object]
     """What its actors call. One that has had an equal work is warm."""
     shown: RunningPart | None = None
+    is_large: bool = False
+    """Whether it has chats of a large model. One actor of a machine takes them, on many threads."""
     stored_work: object = None
     ended_s: float = 0.0
     answers: list[ActorAnswer] = field(default_factory=list)
@@ -85,6 +87,8 @@ class PlacedActor:
     """What it has loaded, or loads now."""
     call: Future[bytes] | None = None
     is_loading: bool = False
+    holds_large: bool = False
+    """Whether it may still have the weights of a large model."""
     has_core: bool = False
     """Whether its call reserves a core in Ray."""
     share: ActorShare = field(default_factory=ActorShare)
@@ -152,7 +156,8 @@ class ActorPool:
         """Choose a warm actor, else an idle one, else a new one. None if the machine is full."""
         placed = self._placed(machine, run.kind)
         if idle := [actor for actor in placed if actor.call is None]:
-            return max(idle, key=lambda actor: actor.work == run.work)
+            # A large model replaces the one that an actor holds, and does not join it.
+            return max(idle, key=lambda it: (it.work == run.work, it.holds_large == run.is_large))
         if len(placed) >= ACTORS_PER_CORE_MAX * self.cores[machine] + FURTHER_ACTORS_MAX:
             if (unused := next(filter(self._is_unused, placed), None)) is None:
                 return None
@@ -168,6 +173,7 @@ class ActorPool:
         if actor.is_loading:
             work = run.stored_work = run.stored_work or self.machines.put(run.work)
         actor.run, actor.work = run, run.work
+        actor.holds_large |= run.is_large
         self._share_cores(actor.machine, run.kind, actor)
         number = next(self._numbers)
         actor.call = self.machines.call(actor, "run", number, actor.share, work, *arguments)
@@ -238,8 +244,10 @@ class ActorPool:
         first = os.getpid() + kind * cores  # So the workers of a machine mostly choose others.
         cpus = range(first, first + cores) if len(busy) > cores else range(0)
         is_spread = self.machines.is_ray and kind is WorkKind.BATCH
-        for place, actor in enumerate(busy):
-            threads = 1 if is_spread else max(1, (cores + place) // len(busy))
+        wide = [actor for actor in busy if actor.run.is_large or not is_spread]
+        left = cores - (len(busy) - len(wide))
+        for actor in busy:
+            threads = max(1, (left + wide.index(actor)) // len(wide)) if actor in wide else 1
             is_wanted = actor.run in self.runs or actor.is_loading  # The next part needs the model.
             share = ActorShare(threads if is_wanted else 0, cpus)
             if share != actor.share and actor.call is not None:
@@ -267,4 +275,6 @@ class ActorPool:
         if actor.call is not None:
             return unused_s > DROPPING_S_MAX
         kept = self.cores[actor.machine] if self.machines.is_ray else 1
-        return unused_s > SPARE_S and len(self._placed(actor.machine, actor.run.kind)) > kept
+        placed = self._placed(actor.machine, actor.run.kind)
+        is_second_copy = actor.holds_large and sum(own.holds_large for own in placed) > 1
+        return unused_s > SPARE_S and (is_second_copy or len(placed) > kept)

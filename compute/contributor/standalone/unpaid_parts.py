@@ -103,8 +103,8 @@ def warn_of_unpaid(agent: Agent) -> None:
     if count := len(agent.outputs.cids()):
         log.warning(
             "confidential parts that are not paid yet: %d. They are paid within %d blocks "
-            "unless they are disputed. If the node loses an output meanwhile, that part can "
-            "cost a fine; only a running worker uploads it again",
+            "unless they are disputed or have a large model. If the node loses an output "
+            "meanwhile, that part can cost a fine; only a running worker uploads it again",
             count,
             CHECK_BLOCKS,
         )

@@ -291,7 +291,7 @@ class FileBatch:
 
     async def _open_orders(self, client: Client, terms: BatchTerms, task: RowTask) -> BatchOrders:
         tariff = await read_tariff(client)
-        terms.check(tariff.params)
+        terms.check(tariff.params, tariff.longest_window(task.spec.base))
         batch = client, tariff, task, self._journal, terms
         if terms.confidential:
             return ConfidentialBatch(*batch, self._warn, self._spool)

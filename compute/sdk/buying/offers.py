@@ -12,6 +12,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, WorkerView
 from p2p_aios.sdk.chapters import ADOPTING
 from p2p_aios.types.engines import EngineSpec
+from p2p_aios.types.pretrained import OWNER_PARAMETERS, PretrainedBase
 from p2p_aios.units import Address, Amount
 
 _NOBODY: Final = Address(b"")
@@ -47,6 +48,18 @@ def require_audits(offers: BatchOffers, title: str) -> None:
             f"too few validators accept {title}, so nobody would check the workers; choose a "
             "model of `aios learn bases`, or ask their operators to add it to compute.bases",
         )
+
+
+def advise_allowing(base: PretrainedBase | None) -> str:
+    """Add to a refusal how a model is allowed that `OWNER/*` does not cover. Empty for others."""
+    if base is None or base.parameters <= OWNER_PARAMETERS:
+        return ""
+    name = base.title if base.name else "PATH"
+    return (
+        f". By default, OWNER/* ends at {OWNER_PARAMETERS // 10**6} million parameters, and this "
+        f"model has {base.parameters // 10**6:,} million. So workers and `aios testnet up` need "
+        f"`--allow-batch {name}`, and validators that name in compute.bases"
+    )
 
 
 def needed_version(spec: EngineSpec) -> int:

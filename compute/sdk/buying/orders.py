@@ -5,6 +5,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +30,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.parts import encode_part
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, GetOffers
 from p2p_aios.ledger.compute.records import JobDecline
+from p2p_aios.ledger.compute.windows import is_large
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
 from p2p_aios.types.engines import EnginePart
@@ -254,6 +256,41 @@ class BatchOrders(JobOrders):
 
     def describe_secrecy(self) -> ConfidentialQuote | None:
         return None
+
+    def check_time(self, number: int, warn: Callable[[str], None]) -> None:
+        """Refuse a part that cannot be done and judged in time. Raises Invalid(`job_too_large`).
+
+        Where the work is only roughly known, it warns.
+        """
+        task, part = self._chosen, self._journal.parts[number]
+        if not (task.knows_work or is_large(task.spec.base)):
+            return
+        needs = f"part {number + 1} can take a slow core {part.work_ms // 1000:,} s"
+        if part.work_ms > (most_ms := self.tariff.most_work_ms(task.spec.base)):
+            remedy = "lower --part-rows" if part.rows > 1 else "shorten the row or its `max_tokens`"
+            why = (
+                f"{needs}, but this chain gives workers and validators time for "
+                f"{most_ms // 1000:,} s; {remedy}, or use --local (the part begins with valid "
+                f"row {self._journal.first_row(number) + 1:,})"
+            )
+            if task.knows_work:
+                raise Invalid("job_too_large", why)
+            warn(why)
+        elif part.work_ms > 1000 * self._block_s * self._window(part, 0):
+            warn(f"{needs}, which is more than --window allows")
+
+    def _window(self, part: PartEntry, doublings: int) -> int:
+        """Chats of a large model differ by minutes, and a short one may wait behind the longest."""
+        task, tariff = self._chosen, self.tariff
+        if not (task.knows_work or is_large(task.spec.base)):
+            return super()._window(part, doublings)
+        needed = tariff.needed_blocks(task.base_bytes, task.slowness * self._longest_part_ms)
+        longest = tariff.longest_window(task.spec.base)
+        return self._terms.window_blocks or min(needed << doublings, longest)
+
+    @cached_property
+    def _longest_part_ms(self) -> int:
+        return max(part.work_ms for part in self._journal.parts)
 
 
 def cancelled_batch() -> Invalid:

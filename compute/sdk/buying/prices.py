@@ -11,6 +11,7 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.compute.windows import CHECK_S_MAX, longest_window, panel_blocks
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import UNWRITTEN_BYTES
 from p2p_aios.params import Params
@@ -32,7 +33,7 @@ _START_S: Final = 60
 """A worker may have to start a process and to compile its kernels."""
 _SLACK: Final = 9
 """A worker may have three parts for each core, and be three times as slow as we estimate."""
-_DOWNLOADED_PARAMETERS_PER_S: Final = 2_000_000
+_DOWNLOADED_BYTES_PER_S: Final = 4_000_000
 OnOrder = Callable[[Amount, Amount], None]
 """Gets the payment and the highest fee of a transaction, before that is stored or sent. It refuses
 by raising Invalid."""
@@ -55,11 +56,12 @@ class BatchTerms:
         if not isinstance(self.confidential, Confidentiality | None):
             raise Invalid("arguments_malformed", "confidential takes a `Confidentiality`, or None")
 
-    def check(self, params: Params) -> None:
+    def check(self, params: Params, window_max: int | None = None) -> None:
         """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""
+        longest = window_max or params.window_blocks_max
         for name, value, least, most in (
             ("--part-rows", self.part_rows, 1, PART_ROWS_MAX),
-            ("--window", self.window_blocks, params.reveal_blocks_min, params.window_blocks_max),
+            ("--window", self.window_blocks, params.reveal_blocks_min, longest),
         ):
             if value is not None and not least <= value <= most:
                 raise Invalid("arguments_malformed", f"{name} must be from {least} to {most}")
@@ -106,11 +108,30 @@ class JobTariff:
         return Amount(wanted if cover is None else max(order.payment, min(wanted, cover)))
 
     def usual_window(self, base: PretrainedBase | None, work_ms: int, fetching_s: int = 0) -> int:
+        """Choose the window of a part that gets no more than the chain's usual limit."""
+        needed = self.needed_blocks(2 * base.parameters if base else 0, work_ms, fetching_s)
+        return min(needed, self.params.window_blocks_max)
+
+    def needed_blocks(self, base_bytes: int, work_ms: int, fetching_s: int = 0) -> int:
         """Count the blocks that a slow worker needs for a part, with the download of its base."""
-        download_s = base.parameters / _DOWNLOADED_PARAMETERS_PER_S if base else 0
+        download_s = base_bytes / _DOWNLOADED_BYTES_PER_S
         window_ms = 1000 * (_START_S + download_s + fetching_s) + _SLACK * work_ms
         blocks = math.ceil(window_ms / self.params.block_interval_ms)
-        return min(max(self.params.reveal_blocks_min, blocks), self.params.window_blocks_max)
+        return max(self.params.reveal_blocks_min, blocks)
+
+    def longest_window(self, base: PretrainedBase | None) -> int:
+        """Count the blocks that the part of a batch may give its worker."""
+        return longest_window(self.params, self.version, base)
+
+    def most_work_ms(self, base: PretrainedBase | None) -> int:
+        """Bound the work of a part that can be done and judged in time.
+
+        A worker loads the model, and may have two parts before this one. A validator leaves a
+        third of its time for the report, and may be twice as slow as we estimate.
+        """
+        block_ms = self.params.block_interval_ms
+        judging_ms = min(1000 * CHECK_S_MAX, panel_blocks(self.params) * block_ms * 2 // 3)
+        return min(self.longest_window(base) * block_ms // 4, judging_ms // 2)
 
     def describe_loss(self, payment: Amount) -> str:
         """Say that a payment does not exceed its worker's fee. Empty if the worker gains."""

@@ -85,6 +85,7 @@ async def quote_batch(
     unpaid = {number: parts[number] for number in left if orders.count_unpaid(number)}
     workers = []
     if unpaid:
+        orders.check_time(max(unpaid, key=lambda number: parts[number].work_ms), warn)
         workers = await orders.find_workers(max(map(terms.payment, unpaid.values())), account)
     prices = price_parts(orders, unpaid, terms, workers)
     later = 0 if is_written else await orders.read_later_fees()

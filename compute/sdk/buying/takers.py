@@ -5,7 +5,13 @@ from functools import partial
 from typing import Protocol
 
 from compute.sdk.buying.journal import PartEntry
-from compute.sdk.buying.offers import explain_engine, find_takers, needed_version, require_audits
+from compute.sdk.buying.offers import (
+    advise_allowing,
+    explain_engine,
+    find_takers,
+    needed_version,
+    require_audits,
+)
 from compute.sdk.buying.prices import BatchTerms
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
@@ -46,7 +52,8 @@ def require_workers(
             "no_worker",
             f"no worker takes batches of {title}{others}; start one with "
             f"`aios worker join --allow-batch {'MODEL' if spec.base else TABLES_ONLY}` and let it "
-            "warm up until it says `waiting for work`, or calculate here with --local",
+            "warm up until it says `waiting for work`, or calculate here with --local"
+            + advise_allowing(spec.base),
         )
     only_here = "this batch runs only with --local now"
     if not (workers := [offer for offer in workers if offer.runs(spec)]):
@@ -58,7 +65,8 @@ def require_workers(
         raise Invalid(
             "no_worker",
             f"a part pays {format_amount(Amount(payment))} AIOS, but no worker's bond covers "
-            f"more than {format_amount(Amount(cover))}; lower --price or --part-rows",
+            f"more than {format_amount(Amount(cover))}; lower --price or --part-rows, or start "
+            "a worker with a higher --bond",
         )
     return workers
 

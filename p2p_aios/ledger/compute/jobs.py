@@ -11,6 +11,7 @@ from dataclasses import replace
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of_digest, digest_of, is_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, FRESH_MAX, await_audit
 from p2p_aios.ledger.compute.confidential.orders import (
     assign_part,
@@ -20,7 +21,13 @@ from p2p_aios.ledger.compute.confidential.orders import (
 )
 from p2p_aios.ledger.compute.confidential.records import open_parts, open_parts_of
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX, await_worker, close_job, refund_job
-from p2p_aios.ledger.compute.parts import check_part, envelope_of, release_worker, take_back_part
+from p2p_aios.ledger.compute.parts import (
+    check_part,
+    envelope_of,
+    part_of,
+    release_worker,
+    take_back_part,
+)
 from p2p_aios.ledger.compute.presence import note_delivery
 from p2p_aios.ledger.compute.records import (
     JOB_CANCELLED,
@@ -31,6 +38,7 @@ from p2p_aios.ledger.compute.records import (
     JobStatus,
 )
 from p2p_aios.ledger.compute.trainings.records import TRAININGS, TrainingJob
+from p2p_aios.ledger.compute.windows import longest_window
 from p2p_aios.ledger.compute.workers import change_duties, note_presence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
@@ -68,7 +76,10 @@ def check_order(state: State, params: Params, order: SubmitJob) -> None:
             "the submitter can choose who does this kind of job, so it earns no Pash",
         )
     if order.window_blocks > params.window_blocks_max:
-        raise Invalid("window_too_long", f"at most {params.window_blocks_max} blocks are allowed")
+        version = active_version(state, "compute") or 1
+        base = part_of(order).spec.base if version >= 5 and order.kind is JobKind.BATCH else None
+        if order.window_blocks > (longest := longest_window(params, version, base)):
+            raise Invalid("window_too_long", f"at most {longest} blocks are allowed")
     if not all(is_cid(cid) for cid in order.inputs):
         raise Invalid("cid_malformed", "an input is not a raw or dag-cbor sha2-256 CIDv1")
     if order.kind is JobKind.BATCH:

@@ -87,8 +87,9 @@ class Calculator:
         try:
             answered = await self._ray.ask(request, expected, inputs, timeout_s=timeout_s)
         except Unavailable as failure:
-            # A blob that nobody serves, or work that takes too long, is no fault of Ray.
-            is_hopeless = failure.has(Trait.UNSERVED) or trio.current_time() >= deadline
+            # A blob that nobody serves, or work that is too long or too large, is no fault of Ray.
+            is_late = trio.current_time() >= deadline
+            is_hopeless = is_late or failure.has(Trait.UNSERVED, Trait.FULL)
             if is_hopeless or not self.local.is_configured:
                 raise
             self._note_ray(failure)

@@ -10,8 +10,8 @@ of the queue's virtual time and the end of its submitter's last computation, and
 work. The least end goes first. So a submitter who orders a hundred heavy computations, from one
 account or from a hundred, waits behind those who ask for little.
 
-A long computation, the part of a training, takes minutes, for which no round can wait. So long ones
-have one slot of their own, and besides get at most half of the slots of other machines.
+A long computation, the part of a training or of a large model, takes minutes, for which no round
+can wait. So long ones have one slot of their own, and at most half of those of other machines.
 """
 
 from collections.abc import AsyncIterator, Callable

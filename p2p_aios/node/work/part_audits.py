@@ -10,10 +10,12 @@ from typing import ClassVar, Final
 import trio
 
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.audits import AUDITS, JobAudit
 from p2p_aios.ledger.compute.parts import envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
+from p2p_aios.ledger.compute.windows import CHECK_S_MAX, added_blocks, is_large, panel_blocks
+from p2p_aios.ledger.environment import last_block
 from p2p_aios.ledger.state import State
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.audits import FREE, OPEN_AUDITS, hold_inputs, is_on_panel
@@ -29,7 +31,6 @@ from p2p_aios.units import Cid, Hash, Height
 
 FETCH_S_MAX: Final = 60.0
 """An output that takes longer counts as withheld."""
-CHECK_S_MAX: Final = 3600.0
 LIGHT_FORMAT: Final = "trained"
 """Without a base, a sample of its rows takes a moment. All other engines count as heavy."""
 log = logging.getLogger(__name__)
@@ -85,7 +86,7 @@ async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudi
     """Raises Unavailable if a later try may find more."""
     tools.calculator.prepare()
     output = None
-    with trio.move_on_after(time_to_check_s(tools, job.deadline)):
+    with trio.move_on_after(time_to_check_s(tools, last_report(tools, job, audit))):
         with trio.move_on_after(FETCH_S_MAX), suppress(Invalid, Unavailable):
             output = await tools.blobs.fetch(audit.output, PART_BYTES_MAX, JOBS_QUARTERS)
         if output is None and not tools.blobs.can_tell_absence():
@@ -93,10 +94,18 @@ async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudi
         try:
             return await _check(tools, duty, job, audit, output)
         except (Invalid, Unavailable) as fault:
-            if output is not None and isinstance(fault, Unavailable):
+            if output is not None and isinstance(fault, Unavailable) and not fault.has(Trait.UNFIT):
                 raise
             log.warning("job %s cannot be audited here: %s", job.id.hex(), fault)
     return PartFinding.WITHHELD if output is None else PartFinding.UNABLE
+
+
+def last_report(tools: Tools, job: ComputeJob, audit: JobAudit) -> Height:
+    """Find until when a report counts. With short epochs, a long audit outlasts its committee."""
+    params = tools.chain.params
+    if not added_blocks(params, job.order):
+        return job.deadline
+    return Height(min(job.deadline, last_block(audit.panel, params) + panel_blocks(params)))
 
 
 def time_to_check_s(tools: Tools, deadline: Height) -> float:
@@ -119,7 +128,8 @@ async def _check(
     is_light = part.spec.engine.format == LIGHT_FORMAT and part.spec.base is None
     work = BYTE_WORK * size + (0 if is_light and shown else HEAVY_WORK * rows)
     # A withheld output must not use up the turns and the time of the other parts of its batch.
-    async with tools.slots.take(job.submitter if shown else audit.worker, work):
+    account = job.submitter if shown else audit.worker
+    async with tools.slots.take(account, work, is_long=is_large(part.spec.base)):
         if _read_open(tools, duty) is None:
             return PartFinding.UNABLE
         left_s = trio.current_effective_deadline() - trio.current_time()

@@ -18,12 +18,19 @@ from p2p_aios.ledger.compute.confidential.records import accusation_of
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.records import ComputeJob
 from p2p_aios.ledger.compute.reports import panel_of
+from p2p_aios.ledger.compute.windows import is_large
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work.audits import OPEN_AUDITS
 from p2p_aios.node.work.fair_queue import HEAVY_WORK
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
-from p2p_aios.node.work.part_audits import PartDuty, find_unreported, report_part, time_to_check_s
+from p2p_aios.node.work.part_audits import (
+    PartDuty,
+    find_unreported,
+    last_report,
+    report_part,
+    time_to_check_s,
+)
 from p2p_aios.node.work.worker_duties import gather_inputs
 from p2p_aios.storage.objects.part_keys import open_disclosure
 from p2p_aios.types.audit import OUTPUT_LATE, PartFinding
@@ -62,14 +69,16 @@ async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFindin
     with tools.chain.state() as reader:
         accusation = accusation_of(State(reader), job.id)
         seat = list(panel_of(State(reader), audit)).index(tools.key.address)
-    time_s = time_to_check_s(tools, job.deadline)
+    time_s = time_to_check_s(tools, last_report(tools, job, audit))
     try:
         if accusation is None:
             return await _find_demanded(tools, job, audit, time_s)
         with trio.move_on_after(time_s):
             keys = open_disclosure(job.id, accusation.keys[seat], tools.key)
             return await _repeat_row(tools, job, audit, accusation.row, keys)
-    except Invalid as fault:
+    except (Invalid, Unavailable) as fault:
+        if isinstance(fault, Unavailable) and not fault.has(Trait.UNFIT):
+            raise
         log.warning("the dispute about job %s cannot be decided here: %s", job.id.hex(), fault)
     return PartFinding.UNABLE
 
@@ -127,7 +136,7 @@ async def _repeat_row(
     tools.calculator.prepare()
     part, output = part_of(job.order), audit.output
     size = await hold(output) + await gather_inputs(job.order.inputs, hold)
-    is_long = is_training_part(part)
+    is_long = is_training_part(part) or is_large(part.spec.base)
     work = BYTE_WORK * size + (HEAVY_WORK if is_long or part.spec.base is not None else 0)
     # The turns go by worker, because each costs a bond. Accounts of buyers cost nothing.
     async with tools.slots.take(audit.worker, work, is_long=is_long):

@@ -8,7 +8,6 @@ import numpy as np
 import pytest
 from tokenizers import Tokenizer, models
 
-from compute.answers.writing import RUNNING_BYTES_MAX
 from compute.exact import compiling
 from compute.exact.float32 import reference
 from compute.exact.transformer import known
@@ -193,7 +192,7 @@ def test_the_published_sizes_of_qwen_are_within_the_limits(tmp_path, config, par
     sizes = sizes_of(tmp_path, config)
     assert (sizes.parameters, sizes.context) == (parameters, 8192)
     token_bytes = 8 * sizes.layers * sizes.key_heads * sizes.head_width
-    assert sizes.context * token_bytes <= RUNNING_BYTES_MAX
+    assert sizes.context * token_bytes <= 2 << 30
 
 
 @pytest.mark.parametrize(("is_used", "context"), [(False, 128), (True, 16)])

@@ -11,15 +11,19 @@ from compute.batch.parts import RowResult, encode_results, encode_rows
 from compute.verify.batch_audit import check_output
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Unavailable
+from p2p_aios.ledger.compute import windows
 from p2p_aios.ledger.compute.parts import drawn_rows, encode_part, part_of
+from p2p_aios.ledger.compute.reports import panel_of
+from p2p_aios.ledger.state import State
 from p2p_aios.node.work.kinds import Seen
-from p2p_aios.node.work.part_audits import AUDIT_PART
+from p2p_aios.node.work.part_audits import AUDIT_PART, last_report
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.engines import EngineId, EnginePart
 from p2p_aios.types.job_work import AuditPart
 from p2p_aios.types.pretrained import NONE_ALLOWED, AcceptedBases, AllowedBases
 from p2p_aios.units import ZERO_HASH
 from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.ledger.compute.confidential import Market
 from tests.ledger.compute.test_batch_parts import (
     batch_offer,
     batch_world,
@@ -28,7 +32,7 @@ from tests.ledger.compute.test_batch_parts import (
     part_order,
 )
 from tests.ledger.compute.test_jobs import job_of
-from tests.ledger.world import ALICE, VALIDATORS, WORKERS
+from tests.ledger.world import ALICE, PARAMS, VALIDATORS, WORKERS
 from tests.node.work.test_audits import Node
 from tests.node.work.test_calculator import open_beside
 
@@ -128,6 +132,29 @@ async def test_only_validators_with_the_engine_call_an_output_wrong(part, tmp_pa
                 served = {cid_of(blob): blob for blob in (ROWS, output)}
                 found = await audit_part(calculator, spec, output, served, part.allowed)
                 assert found == outcome, wanted
+
+
+async def test_a_validator_without_the_memory_abstains_at_once(part, monkeypatch):
+    async def ask(request, _answer, inputs, _time_s):
+        return check_output(request, [await inputs.load(cid) for cid in inputs.cids])
+
+    monkeypatch.setattr(windows, "LARGE_PARAMETERS", 0)
+    monkeypatch.setattr("p2p_aios.system.memory.free_bytes", lambda: 0)
+    here, right = SimpleNamespace(prepare=lambda: None, ask=ask), encode_results(part.results)
+    served = {cid_of(blob): blob for blob in (ROWS, right)}
+    assert await audit_part(here, part.spec, right, served, part.allowed) == "not_audited"
+
+
+def test_a_long_audit_ends_while_its_committee_can_still_report(monkeypatch):
+    monkeypatch.setattr(windows, "LARGE_PARAMETERS", 0)
+    params = replace(PARAMS, epoch_blocks=8, evidence_epochs=3, window_blocks_max=4)
+    world = Market(params=params)
+    audit = deliver(world, id := world.last_id(ALICE, part_order(window_blocks=50)))
+    last = last_report(SimpleNamespace(chain=world), job_of(world, id), audit)
+    world.blocks(last - world.height)
+    assert panel_of(State(world.state), audit)
+    world.blocks(params.epoch_blocks + 1)
+    assert not panel_of(State(world.state), audit)
 
 
 def test_just_the_drawn_rows_are_compared_and_only_while_there_is_time(part):

@@ -23,6 +23,7 @@ from p2p_aios.ledger.compute.confidential.records import (
 from p2p_aios.ledger.compute.parts import NOT_AUDITED, envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, WORKERS, ComputeJob
 from p2p_aios.ledger.compute.verdicts import punish_worker, weigh_findings
+from p2p_aios.ledger.compute.windows import added_blocks
 from p2p_aios.ledger.compute.workers import fine_worker
 from p2p_aios.ledger.draw import draw_seed
 from p2p_aios.ledger.environment import Environment, epoch_of
@@ -179,7 +180,8 @@ def end_dispute(env: Environment, audit: JobAudit) -> None:
         refund_buyer(env, job, OUTPUT_WITHHELD if is_demand else OUTPUT_DOUBTED)
     elif is_demand:
         state.put(AUDITS, job.id, replace(audit, is_decided=True))
-        until = begin_stage(env, job, CheckStage.SERVED, CHECK_BLOCKS)
+        blocks = CHECK_BLOCKS + added_blocks(env.context.params, job.order)
+        until = begin_stage(env, job, CheckStage.SERVED, blocks)
         env.events.append(DemandEnded(job.id, audit.worker, until))
     elif audit.right is None:
         pay_worker(env, job, NOT_AUDITED)

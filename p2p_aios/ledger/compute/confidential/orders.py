@@ -15,6 +15,7 @@ from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.presence import absence_of
 from p2p_aios.ledger.compute.records import JOB_INDEX, WORKERS, ComputeJob, JobStatus
+from p2p_aios.ledger.compute.windows import added_blocks
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.state import State
 from p2p_aios.types.compute import JobAssigned, JobDelivered, JobReceipt, SubmitJob, WorkerCondition
@@ -75,5 +76,6 @@ def deliver_part(env: Environment, job: ComputeJob, worker: Address, receipt: Jo
     """Free the worker's place, and begin the time in which the buyer checks."""
     free_place(env.state, worker, job.id)
     delivered = replace(job, status=JobStatus.DELIVERED, receipt=receipt)
-    begin_stage(env, delivered, CheckStage.CHECKING, CHECK_BLOCKS)
+    blocks = CHECK_BLOCKS + added_blocks(env.context.params, delivered.order)
+    begin_stage(env, delivered, CheckStage.CHECKING, blocks)
     env.events.append(JobDelivered(job.id, worker, receipt.output))

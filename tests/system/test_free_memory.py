@@ -1,0 +1,27 @@
+"""The memory that a process can still take."""
+
+import pytest
+
+from p2p_aios.system.memory import free_bytes
+
+SECOND = {"a/b/memory.max": "max", "a/memory.max": 900, "a/memory.current": 800}
+FIRST = {"memory/memory.limit_in_bytes": 900, "memory/memory.usage_in_bytes": 800}
+
+
+@pytest.mark.parametrize(
+    ("groups", "files", "free"),
+    [
+        ("", {}, 2048),
+        ("0::/a/b", SECOND | {"a/memory.max": 9000}, 2048),
+        ("0::/a/b", SECOND | {"a/memory.current": 901}, 0),
+        ("0::/a/b", SECOND | {"a/memory.stat": "anon 7\nactive_file 20\ninactive_file 3"}, 123),
+        ("2:memory:/x", FIRST | {"memory/memory.stat": "active_file 1\ntotal_active_file 5"}, 105),
+    ],
+)
+def test_the_tightest_limit_counts_and_cached_files_are_free(tmp_path, groups, files, free):
+    texts = {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
+    texts |= {"proc/self/cgroup": groups, "proc/meminfo": "MemFree: 1 kB\nMemAvailable:   2 kB"}
+    for name, text in texts.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert free_bytes(tmp_path) == free
