@@ -36,7 +36,7 @@ def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
     """Operations keep their order, so IEEE 754 fixes +, -, ×, / and √. options: those of Numba.
 
     The stored code is renewed if the function's own file changes, or `sources`: a hash of the
-    other files whose functions or constants it uses.
+    other files whose functions or constants it uses. A closure needs a `__qualname__` of its own.
     """
     dispatcher: Any = numba.njit(nogil=True, error_model="numpy", **options)(function)
     with suppress(RuntimeError):  # There is no folder to keep the code in.
@@ -120,7 +120,7 @@ class _CheckedCache(FunctionCache):  # type: ignore[misc]
                 path.write_bytes(self._checksum(path, code) + b"\n" + code)
 
     def _path(self, signature: Any, codegen: Any) -> Path:
-        key = sha256(repr(self._index_key(signature, codegen)).encode()).hexdigest()
+        key = sha256(repr((signature, codegen.magic_tuple())).encode()).hexdigest()
         return Path(self.cache_path, f"{self._impl.filename_base}.{key[:16]}.nbc")
 
     def _checksum(self, path: Path, code: bytes) -> bytes:

@@ -1,6 +1,6 @@
 """The calculations that models are built from, and the numbers that fix the order of their sums."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from ctypes import addressof, c_char
 from dataclasses import dataclass, replace
 from math import prod
@@ -19,6 +19,10 @@ CHAINS: Final = 16
 QUERY_BLOCK: Final = 48
 """The gradients of keys and values are added up for so many queries at a time."""
 CACHE_LINE_BYTES: Final = 64
+FLOAT_TYPES: Final[dict[str, Any]] = {"F32": np.float32, "F16": np.float16, "BF16": bfloat16}
+
+Allocate = Callable[[tuple[int, ...], npt.DTypeLike], npt.NDArray[Any]]
+"""Gives an array of this shape and type, as `aligned` does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,28 +30,33 @@ class Packed:
     """A frozen matrix, laid out in the order in which a product reads its right factor."""
 
     panels: npt.NDArray[Any]
-    """(panels, rows, columns of a panel), in bfloat16 if that loses nothing, or else in float32."""
+    """(panels, rows, columns of a panel), in 16 bits if that loses nothing, or else in float32."""
     shape: tuple[int, int]
     is_transposed: bool = False
 
     @classmethod
-    def of(cls, matrix: npt.NDArray[Any], panel_width: int) -> Self:
-        """matrix: in float32, float16 or bfloat16."""
-        if matrix.dtype != bfloat16:
+    def of(cls, matrix: npt.NDArray[Any], panel_width: int, allocate: Allocate | None) -> Self:
+        """Lay out a matrix of float32, float16 or bfloat16."""
+        if matrix.itemsize != 2:
             matrix = matrix.astype(np.float32, copy=False)
-        is_short = matrix.dtype == bfloat16 or not (
-            np.bitwise_or.reduce(matrix.view(np.uint32), axis=None) & 0xFFFF
-        )
+            if not np.bitwise_or.reduce(matrix.view(np.uint32), axis=None) & 0xFFFF:
+                matrix = matrix.astype(bfloat16)
         rows, columns = matrix.shape
         whole, rest = divmod(columns, panel_width)
         shape = (-(-columns // panel_width), rows, panel_width)
-        panels = aligned(shape, bfloat16 if is_short else np.float32)
+        packed = cls((allocate or aligned)(shape, matrix.dtype), (rows, columns))
+        # numpy copies its own types much faster than bfloat16.
+        panels, matrix = (x.view(f"u{x.itemsize}") for x in (packed.panels, matrix))
         panels[:whole] = (
             matrix[:, : columns - rest].reshape(rows, whole, panel_width).swapaxes(0, 1)
         )
         panels[whole:, :, :rest] = matrix[:, columns - rest :]
         panels[whole:, :, rest:] = 0
-        return cls(panels, (rows, columns))
+        return packed
+
+    @property
+    def type_name(self) -> str:
+        return next(name for name, kind in FLOAT_TYPES.items() if kind == self.panels.dtype)
 
     @property
     def T(self) -> Self:  # noqa: N802  As in numpy.
@@ -93,7 +102,7 @@ class Kernels(Protocol):
     INSTRUCTIONS: str
     """What it calculates with, such as "AVX2"."""
 
-    def pack(self, b: npt.NDArray[Any]) -> Packed:
+    def pack(self, b: npt.NDArray[Any], allocate: Allocate | None = None) -> Packed:
         """Prepare a frozen right factor of float32, float16 or bfloat16. It changes no result."""
 
     def matmul(self, a: Float32s, b: Float32s | Packed, bias: Float32s | None = None) -> Float32s:
@@ -173,8 +182,10 @@ class Kernels(Protocol):
         """Update weights and both moments in place. All are contiguous, and of any one shape."""
 
 
-def aligned(shape: tuple[int, ...], dtype: npt.DTypeLike = np.float32) -> npt.NDArray[Any]:
-    """An empty array that begins with a cache line, so that few vectors straddle two."""
-    room = np.empty(prod(shape) * np.dtype(dtype).itemsize + CACHE_LINE_BYTES, np.uint8)
+def aligned(
+    shape: tuple[int, ...], dtype: npt.DTypeLike = np.float32, make: Any = np.empty
+) -> npt.NDArray[Any]:
+    """An array that begins with a cache line, so that few vectors straddle two."""
+    room = make(prod(shape) * np.dtype(dtype).itemsize + CACHE_LINE_BYTES, np.uint8)
     address = addressof(c_char.from_buffer(room.data))  # `room.ctypes` is several times slower.
     return np.ndarray(shape, dtype, room, -address % CACHE_LINE_BYTES)

@@ -13,7 +13,7 @@ import numpy.typing as npt
 
 from compute.exact.float32 import formulas
 from compute.exact.float32.formulas import Values, fma
-from compute.exact.float32.kernels import CHAINS, QUERY_BLOCK, SUM_BLOCK, AdamStep, Packed
+from compute.exact.float32.kernels import CHAINS, QUERY_BLOCK, SUM_BLOCK, AdamStep, Allocate, Packed
 from compute.exact.float32.modes import check_modes
 from compute.exact.quantize import Float32s, Int64s
 
@@ -42,8 +42,8 @@ gelu_gradient = _kernel(formulas.gelu_gradient)
 
 
 @_kernel
-def pack(b: npt.NDArray[Any]) -> Packed:
-    return Packed.of(b, 1)
+def pack(b: npt.NDArray[Any], allocate: Allocate | None = None) -> Packed:
+    return Packed.of(b, 1, allocate)
 
 
 def matmul(a: Float32s, b: Float32s | Packed, bias: Float32s | None = None) -> Float32s:

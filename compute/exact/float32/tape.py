@@ -7,7 +7,7 @@ The order of the tape fixes the order in which gradients are added.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import numpy as np
 import numpy.typing as npt
@@ -15,6 +15,11 @@ import numpy.typing as npt
 from compute.exact.float32.kernels import Kernels, Packed
 from compute.exact.float32.relative import RelativeAttention
 from compute.exact.quantize import Float32s
+from compute.exact.quantized import reference as quantized
+from compute.exact.quantized.matrix import QuantizedMatrix
+from p2p_aios.errors import invariant
+
+FrozenMatrix = Packed | QuantizedMatrix
 
 _quietly: Final = np.errstate(all="ignore")
 """An overflow shows in the result, which the caller checks."""
@@ -33,6 +38,26 @@ class Node:
 
 _Input = tuple[Node, Callable[[Float32s], Float32s]]
 """An input of an operation, and how its gradient follows from `g`, that of the result."""
+
+
+class Operations(Protocol):
+    """What the layers of a decoder are written in. A `Tape` runs it, and a `Recorder` notes it."""
+
+    def linear(self, x: Node, weight: Node) -> Node: ...
+
+    def frozen_linear(
+        self, x: Node, parts: Sequence[FrozenMatrix], bias: Float32s | None
+    ) -> Node: ...
+
+    def add_linear(self, total: Node, columns: slice, x: Node, weight: Node) -> Node: ...
+
+    def add(self, a: Node, b: Node) -> Node: ...
+
+    def norm(self, x: Node, gain: Float32s, bias: Float32s | None, epsilon: float) -> Node: ...
+
+    def norm_heads(self, x: Node, columns: slice, gain: Float32s, epsilon: float) -> Node: ...
+
+    def swiglu(self, x: Node) -> Node: ...
 
 
 class Tape:
@@ -64,10 +89,18 @@ class Tape:
         y = kernels.matmul(x.value, weight.value.T, bias.value if bias else None)
         return self._record(y, *inputs)
 
-    def frozen_linear(self, x: Node, matrix: Packed, bias: Float32s | None) -> Node:
-        """x · matrix + bias. matrix: (inputs, outputs)."""
-        matmul = self._kernels.matmul
-        return self._record(matmul(x.value, matrix, bias), (x, lambda g: matmul(g, matrix.T)))
+    def frozen_linear(self, x: Node, parts: Sequence[FrozenMatrix], bias: Float32s | None) -> Node:
+        """x · matrix + bias. parts: runs of the matrix's columns, each (inputs, outputs).
+
+        Only a GGUF file has several parts, or quantized ones. Those are multiplied in numpy.
+        """
+        matmul, matrix = self._kernels.matmul, parts[0]
+        if len(parts) == 1 and isinstance(matrix, Packed):
+            return self._record(matmul(x.value, matrix, bias), (x, lambda g: matmul(g, matrix.T)))
+        invariant(not x.is_trained, "a GGUF file is not trained")
+        ends = np.cumsum([part.shape[1] for part in parts])
+        biases = np.split(np.zeros(ends[-1], np.float32) if bias is None else bias, ends[:-1])
+        return Node(np.hstack(list(map(partial(self._multiply, x.value), parts, biases))))
 
     def add_linear(self, total: Node, columns: slice, x: Node, weight: Node) -> Node:
         """Adds x · weightᵀ to some columns. It overwrites `total`, which nothing else may use."""
@@ -163,6 +196,12 @@ class Tape:
         relative = RelativeAttention(self._kernels, lengths, head_width, biases)
         q, k, v = split_heads(x.value, len(biases) * head_width)
         return self._record(relative.attend(q, k, v), (x, partial(relative.gradient, q, k, v)))
+
+    @_quietly
+    def _multiply(self, x: Float32s, matrix: FrozenMatrix, bias: Float32s) -> Float32s:
+        if isinstance(matrix, Packed):
+            return self._kernels.matmul(x, matrix, bias)
+        return bias + quantized.multiply(x, matrix.kind, matrix.blocks(np.arange(len(bias))))
 
     def _record(self, value: Float32s, *inputs: _Input) -> Node:
         trained = [(node, derive) for node, derive in inputs if node.is_trained]

@@ -1,4 +1,4 @@
-"""Reads and continues texts with an attention cache, with a network of either version."""
+"""Reads and continues texts with an attention cache, with a network of any version."""
 
 from collections.abc import Iterator, Sequence
 from itertools import accumulate, chain
@@ -7,10 +7,13 @@ from typing import Final, Protocol, Self
 import numpy as np
 import numpy.typing as npt
 
+from compute.exact.float32.cached import CachedHeads, CachedPiece, CacheLayout
+from compute.exact.float32.cached import cache_room as cache_room
 from compute.exact.quantize import Float32s, Float64s, Int64s
 from compute.exact.transformer.architecture import Architecture
 from compute.exact.transformer.layers import BATCH_TOKENS, States, Tokens, batches, finite, widened
 from compute.exact.transformer.lora import LoraFactors
+from p2p_aios.errors import invariant
 
 LOGITS_MAX: Final = 1 << 24
 """Most logits that are in memory at once. The result does not depend on this number."""
@@ -24,6 +27,8 @@ class KeyValueCache:
         self.tokens: list[int] = []
         self._room = room
         self._layers: dict[int, list[Float32s]] = {}
+        """Version 1 uses these, and later ones the heads."""
+        self._heads: CachedHeads | None = None
 
     def known(self, tokens: Tokens) -> int:
         """How many of the first tokens it holds. The last never counts: its logits are needed."""
@@ -34,11 +39,23 @@ class KeyValueCache:
         other = KeyValueCache(room)
         for layer, held in self._layers.items():
             other.extend(layer, [whole[:, :length] for whole in held])
+        other._heads = self._heads and self._heads.copy(length, room)
         other.tokens = self.tokens[:length]
         return other
 
+    def reserve(self, layout: CacheLayout, length: int) -> CachedPiece:
+        """Make room for so many tokens after `tokens`."""
+        start = len(self.tokens)
+        end = start + length
+        if self._heads is None:
+            self._heads = CachedHeads(layout, max(end, self._room))
+        elif self._heads.room < end:
+            self._heads = self._heads.copy(start, end + end // 2)
+        invariant(self._heads.layout == layout, "a cache serves one decoder")
+        return CachedPiece(self._heads, start, length)
+
     def extend(self, layer: int, parts: Sequence[States]) -> list[Float32s]:
-        """Store the keys and values that follow `tokens`. Gives all, and unused room.
+        """Store the keys and values of version 1 that follow `tokens`. Gives all, and unused room.
 
         parts: arrays with the tokens along their second axis.
         """
@@ -60,7 +77,7 @@ Caches = Sequence[KeyValueCache]
 
 
 class DecoderNetwork(Protocol):
-    """The weights and the arithmetic: `Llama` of either version."""
+    """The weights and the arithmetic: `Llama` of any version."""
 
     architecture: Architecture
 

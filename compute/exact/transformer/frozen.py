@@ -1,14 +1,20 @@
-"""The pretrained parts of the networks of version 2: linear maps, to which LoRA adds, and norms."""
+"""The pretrained parts of networks since version 2: linear maps, to which LoRA adds, and norms."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+from math import prod
+from typing import Any, Final
 
 import numpy as np
+import numpy.typing as npt
 
-from compute.exact.float32.kernels import Kernels, Packed
-from compute.exact.float32.tape import Node, Tape, constant
+from compute.exact.float32.kernels import CACHE_LINE_BYTES, Kernels, aligned
+from compute.exact.float32.tape import FrozenMatrix, Node, Operations, constant
 from compute.exact.quantize import Float32s
-from compute.exact.transformer.layers import Tensors, read_tensor, read_weights
+from compute.exact.quantized.blocks import block_type_of
+from compute.exact.quantized.matrix import QuantizedMatrix
+from compute.exact.transformer.layers import Tensors, read_matrices, read_tensor, stack
 from compute.exact.transformer.lora import LoraFactors
 
 Adapters = Mapping[str, tuple[Node, Node]]
@@ -17,13 +23,13 @@ Adapters = Mapping[str, tuple[Node, Node]]
 
 @dataclass(frozen=True, slots=True)
 class FrozenLinear:
-    weights: Packed
-    """(inputs, outputs)."""
+    weights: Sequence[FrozenMatrix]
+    """As in `Tape.frozen_linear`."""
     bias: Float32s | None
     places: Mapping[str, slice]
     """The outputs of each map of which it consists."""
 
-    def __call__(self, tape: Tape, x: Node, adapters: Adapters | None = None) -> Node:
+    def __call__(self, tape: Operations, x: Node, adapters: Adapters | None = None) -> Node:
         y = tape.frozen_linear(x, self.weights, self.bias)
         for name, outputs in self.places.items():
             if adapters and name in adapters:
@@ -39,8 +45,25 @@ class FrozenNorm:
     """An RMS norm has none."""
     epsilon: float
 
-    def __call__(self, tape: Tape, x: Node) -> Node:
+    def __call__(self, tape: Operations, x: Node) -> Node:
         return tape.norm(x, self.gain, self.bias, self.epsilon)
+
+
+class _Arena:
+    """Cuts a model's weights from few large arrays, for which numpy asks Linux for huge pages."""
+
+    CHUNK_BYTES_MAX: Final = 256 << 20
+
+    def __init__(self) -> None:
+        self._free, self._used = aligned((0,), np.uint8), 0
+
+    def allocate(self, shape: tuple[int, ...], dtype: npt.DTypeLike) -> npt.NDArray[Any]:
+        size = prod(shape) * np.dtype(dtype).itemsize
+        if size > len(self._free):
+            self._free = aligned((max(size, min(self._used, self.CHUNK_BYTES_MAX)),), np.uint8)
+        room, self._free = self._free[:size], self._free[size + -size % CACHE_LINE_BYTES :]
+        self._used += size
+        return room.view(dtype).reshape(shape)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +73,23 @@ class FrozenReader:
     kernels: Kernels
     tensors: Tensors
     epsilon: float
+    type_names: set[str] = field(default_factory=set)
+    """Of the matrices that it has made."""
+    _arena: _Arena = field(default_factory=_Arena)
 
     def linear(self, *names: str, has_bias: bool = True) -> FrozenLinear:
         """One map that gives the outputs of all these, side by side."""
-        weights, places = read_weights(self.tensors, names)
+        matrices, places = read_matrices(self.tensors, names)
+        parts: list[FrozenMatrix] = []
+        for kind, run in groupby(matrices, block_type_of):
+            weights = stack(list(run))
+            if kind is None:
+                parts.append(self.kernels.pack(weights.T, self._arena.allocate))
+            else:
+                parts.append(QuantizedMatrix.of(kind, weights, self._arena.allocate))
+        self.type_names.update(part.type_name for part in parts)
         bias = np.concatenate([self.array(f"{name}.bias") for name in names]) if has_bias else None
-        return FrozenLinear(self.kernels.pack(weights.T), bias, places)
+        return FrozenLinear(parts, bias, places)
 
     def layer_norm(self, name: str) -> FrozenNorm:
         return FrozenNorm(self.array(f"{name}.weight"), self.array(f"{name}.bias"), self.epsilon)

@@ -9,7 +9,6 @@ import logging
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache, partial
 from itertools import islice
-from math import prod
 from typing import Final
 
 import numpy as np
@@ -19,16 +18,18 @@ from compute.exact.float32.kernels import SUM_BLOCK, AdamStep, Kernels
 from compute.exact.float32.modes import check_modes
 from compute.exact.float32.tape import Node, Tape
 from compute.exact.quantize import Float32s
-from compute.exact.transformer import v1
+from compute.exact.transformer import GGUF_VERSION, v1
 from compute.exact.transformer.architecture import Architecture, Rope
 from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder, DecoderNetwork, KeyValueCache
 from compute.exact.transformer.encoder import Encoder, EncoderNetwork
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder, ImageNetwork
+from compute.exact.transformer.known_decoders import DECODER_HASHES, check_gguf_types
 from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.lora import linear_maps
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate
+from compute.exact.transformer.seeded import seeded_floats
 from compute.exact.transformer.vit import Vit
 from p2p_aios.errors import Unavailable, invariant, require
 
@@ -50,7 +51,7 @@ KNOWN_HASHES: Final = {
         "extremes": "476c3001d12770fadbc32dab92ef20e9ded8123a8e62ddaf648e23bd423d84f4",
     },
 }
-"""For each version. They never change."""
+"""They never change. `known_decoders` has those of version 3."""
 _TEXTS: Final = [list(hashlib.shake_128(bytes([n])).digest(n)) for n in (1, 7, 7, 90)]
 
 _log = logging.getLogger(__name__)
@@ -58,9 +59,11 @@ _log = logging.getLogger(__name__)
 
 def check_arithmetic(arithmetic: int) -> None:
     """Test this machine for one version. Raises Unavailable(`arithmetic_differs`)."""
-    invariant(arithmetic in KNOWN_HASHES, "callers refuse a version that this program lacks")
+    invariant(1 <= arithmetic <= GGUF_VERSION, "callers refuse a version that this program lacks")
     if arithmetic == 1:
         _check_version_1()
+    elif arithmetic == GGUF_VERSION:
+        check_gguf_types(DECODER_HASHES[GGUF_VERSION])
     else:
         checked_kernels()
 
@@ -87,7 +90,7 @@ def version_2_hashes(kernels: Kernels) -> dict[str, str]:
 def seeded_tensors(architecture: Architecture | ImageArchitecture) -> dict[str, Float32s]:
     """Weights from a hash of their names. A decoder's fit into bfloat16, as those of most do."""
     bits = 8 if isinstance(architecture, Architecture) and architecture.is_decoder else 24
-    return {name: _seeded(name, shape, bits) for name, shape in architecture.shapes().items()}
+    return {name: seeded_floats(name, shape, bits) for name, shape in architecture.shapes().items()}
 
 
 @cache
@@ -146,7 +149,10 @@ def _train(sizes: Architecture, kernels: Kernels) -> Iterator[Float32s]:
     network, tape = kind(sizes, seeded_tensors(sizes).__getitem__, kernels), Tape(kernels)
     layers, lengths = range(1, sizes.layers), [len(text) for text in _TEXTS]
     adapters = {
-        name: (Node(_seeded("a", (3, inputs))), Node(_seeded(name, (outputs, 3)), is_trained=True))
+        name: (
+            Node(seeded_floats("a", (3, inputs))),
+            Node(seeded_floats(name, (outputs, 3)), is_trained=True),
+        )
         for name, (outputs, inputs) in linear_maps(sizes, layers).items()
     }
     trained = [b for _, b in adapters.values()]
@@ -154,7 +160,10 @@ def _train(sizes: Architecture, kernels: Kernels) -> Iterator[Float32s]:
     if isinstance(network, Llama):
         logits = network.head(tape, x)
     else:
-        head = [Node(_seeded("head", shape), is_trained=True) for shape in ((5, sizes.width), (5,))]
+        head = [
+            Node(seeded_floats("head", shape), is_trained=True)
+            for shape in ((5, sizes.width), (5,))
+        ]
         logits = network.head(tape, x, lengths, *head)
         trained += head
     losses, gradient = kernels.cross_entropy(logits.value, np.arange(len(logits.value)))
@@ -170,7 +179,10 @@ def _train(sizes: Architecture, kernels: Kernels) -> Iterator[Float32s]:
 def _extremes(kernels: Kernels) -> Iterator[Float32s]:
     """Long sums and activations, of rows from subnormal to huge."""
     terms, powers = SUM_BLOCK + 6, np.c_[[-140, -124, -64, 0, 6, 9, 50]]
-    x, weights = np.ldexp(_seeded("x", (len(powers), terms)), powers), _seeded("w", (terms, 35))
+    x, weights = (
+        np.ldexp(seeded_floats("x", (len(powers), terms)), powers),
+        seeded_floats("w", (terms, 35)),
+    )
     yield from (kernels.matmul(x, weights), kernels.matmul(x[:1], kernels.pack(weights)))
     yield from (kernels.matmul(x, x.T), np.array([kernels.dot(row, row) for row in x]))
     yield from (kernels.norm(x, x[3], None, 1e-5), *kernels.softmax(x))
@@ -180,9 +192,3 @@ def _extremes(kernels: Kernels) -> Iterator[Float32s]:
 
 def _hash(arrays: Iterable[Float32s]) -> str:
     return hashlib.sha256(b"".join(array.astype("<f4").tobytes() for array in arrays)).hexdigest()
-
-
-def _seeded(name: str, shape: tuple[int, ...], bits: int = 24) -> Float32s:
-    words = np.frombuffer(hashlib.shake_128(name.encode()).digest(4 * prod(shape)), "<i4")
-    values = (words >> 32 - bits) / (1 << bits - 1) / (4 if len(shape) == 2 else 0.5)
-    return values.astype(np.float32).reshape(shape)

@@ -11,6 +11,7 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.quantize import Float64s
+from compute.exact.quantized.blocks import block_type_of
 from compute.exact.transformer.architecture import WEIGHT_MAX, unsupported
 from p2p_aios.errors import Invalid
 
@@ -18,31 +19,59 @@ Tokens = Sequence[int]
 States = npt.NDArray[Any]
 """A row for each token: float32, or float64 in version 1."""
 Tensors = Callable[[str], npt.NDArray[Any]]
-"""Gives each tensor of `Architecture.shapes` by its name, as float32, float16 or bfloat16."""
+"""Gives each tensor of `Architecture.shapes` by its name, as float32, float16 or bfloat16.
 
-# No result depends on these two.
+A matrix of a GGUF file may also consist of quantized blocks.
+"""
+
 BATCH_TOKENS: Final = 1024
-BLOCK_WEIGHTS: Final = 1 << 21
+"""No result depends on it."""
 
 
 def read_tensor(tensors: Tensors, name: str) -> npt.NDArray[Any]:
-    """Raises Invalid(`pretrained_unsupported`)."""
+    """Read a tensor and check its values. Raises Invalid(`pretrained_unsupported`)."""
     tensor = tensors(name)
-    for block in np.array_split(tensor.ravel(), -(-tensor.size // BLOCK_WEIGHTS)):
-        if not np.abs(block.astype(np.float32, copy=False)).max() <= WEIGHT_MAX:
-            raise unsupported(f"{name} has a weight that is NaN, or beyond ±{WEIGHT_MAX:g}")
+    floats = tensor["factors"] if block_type_of(tensor) else tensor
+    if not _find_largest(floats) <= WEIGHT_MAX:
+        raise unsupported(f"{name} has a weight that is NaN, or beyond ±{WEIGHT_MAX:g}")
     return tensor
+
+
+def read_matrices(
+    tensors: Tensors, names: Sequence[str]
+) -> tuple[list[npt.NDArray[Any]], dict[str, slice]]:
+    """Read the weights of linear maps with the same input, and find the outputs of each."""
+    parts = [read_tensor(tensors, f"{name}.weight") for name in names]
+    parts = [part.reshape(len(part), -1) for part in parts]  # a convolution over whole patches
+    rows = starmap(slice, pairwise(accumulate(map(len, parts), initial=0)))
+    return parts, dict(zip(names, rows, strict=True))
 
 
 def read_weights(
     tensors: Tensors, names: Sequence[str]
 ) -> tuple[npt.NDArray[Any], dict[str, slice]]:
-    """The weights of linear maps with the same input as one matrix, and the rows of each."""
-    parts = [read_tensor(tensors, f"{name}.weight") for name in names]
-    parts = [part.reshape(len(part), -1) for part in parts]  # a convolution over whole patches
-    weights = parts[0] if len(parts) == 1 else np.concatenate(parts, dtype=np.float32)
-    rows = starmap(slice, pairwise(accumulate(map(len, parts), initial=0)))
-    return weights, dict(zip(names, rows, strict=True))
+    """As `read_matrices`, but as one matrix."""
+    parts, places = read_matrices(tensors, names)
+    return stack(parts), places
+
+
+def stack(parts: Sequence[npt.NDArray[Any]]) -> npt.NDArray[Any]:
+    """Join the rows of matrices. Floats of different types become float32."""
+    if len(parts) == 1:
+        return parts[0]
+    if any(part.dtype != parts[0].dtype for part in parts):
+        return np.concatenate(parts, dtype=np.float32)
+    # numpy copies bytes much faster than bfloat16 or blocks.
+    raw = [np.ascontiguousarray(part).view(np.uint8) for part in parts]
+    return np.concatenate(raw).view(parts[0].dtype)
+
+
+def _find_largest(floats: npt.NDArray[Any]) -> float:
+    """The largest absolute value, or NaN. Bits have the same order, and need no conversion."""
+    signed, unsigned = (floats.view(f"{kind}{floats.itemsize}") for kind in "iu")
+    without_sign = np.iinfo(signed.dtype).max
+    bits = max(int(signed.max()), int(unsigned.max()) & without_sign)
+    return float(np.array(bits, signed.dtype).view(floats.dtype))
 
 
 def finite(values: States) -> States:

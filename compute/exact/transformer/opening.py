@@ -1,22 +1,25 @@
 """Opens a model in one version of the exact pass, after this machine has passed its test."""
 
+from functools import partial
 from typing import Any, Final, TypeVar
 
-from compute.exact.transformer import v1
-from compute.exact.transformer.architecture import Architecture
+from compute.exact.float32 import reference
+from compute.exact.transformer import GGUF_VERSION, v1
+from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.known import check_arithmetic, checked_kernels
+from compute.exact.transformer.known_decoders import are_steps_right, check_gguf_types
 from compute.exact.transformer.layers import Tensors
 from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.vit import Vit
 
 _M = TypeVar("_M", Encoder, Decoder, ImageEncoder)
 _VERSION_1: Final[dict[type, Any]] = {Encoder: v1.Bert, Decoder: v1.Llama, ImageEncoder: v1.Vit}
-_VERSION_2: Final[dict[type, Any]] = {Encoder: Bert, Decoder: Llama, ImageEncoder: Vit}
+_VERSION_2: Final[dict[type, Any]] = {Encoder: Bert, ImageEncoder: Vit}
 
 
 def open_model(
@@ -28,7 +31,27 @@ def open_model(
     """
     if isinstance(sizes, Architecture):
         sizes.check_version(arithmetic)
-    check_arithmetic(arithmetic)
+    elif arithmetic == GGUF_VERSION:
+        raise unsupported(f"models for images do not run in version {arithmetic} of the exact pass")
+    network: Any
     if arithmetic == 1:
-        return kind(_VERSION_1[kind](sizes, tensors))
-    return kind(_VERSION_2[kind](sizes, tensors, checked_kernels()))
+        check_arithmetic(arithmetic)
+        network = _VERSION_1[kind](sizes, tensors)
+    elif isinstance(sizes, Architecture) and sizes.is_decoder:
+        network = _open_llama(sizes, tensors, arithmetic)
+    else:
+        network = _VERSION_2[kind](sizes, tensors, checked_kernels())
+    return kind(network)
+
+
+def _open_llama(sizes: Architecture, tensors: Tensors, arithmetic: int) -> Llama:
+    has_steps = partial(are_steps_right, arithmetic)
+    if arithmetic == GGUF_VERSION:
+        from compute.exact.float32 import compiled
+
+        network = Llama(sizes, tensors, compiled, has_steps)
+        check_gguf_types(network.type_names)
+        return network
+    if (kernels := checked_kernels()) is reference:
+        return Llama(sizes, tensors, kernels)
+    return Llama(sizes, tensors, kernels, has_steps)

@@ -6,6 +6,7 @@ of `instructions`, and are compiled by the `decorators`.
 """
 
 from collections.abc import Callable, Sequence
+from functools import cache
 from typing import Any, Final
 
 import numpy as np
@@ -17,7 +18,7 @@ from compute.exact.float32.compiled import heads, products, rows
 from compute.exact.float32.compiled.instructions import PROCESSOR
 from compute.exact.float32.compiled.threads import spread
 from compute.exact.float32.compiled.tiles import PANEL_WIDTH, TILE_ROWS
-from compute.exact.float32.kernels import QUERY_BLOCK, AdamStep, Packed, aligned
+from compute.exact.float32.kernels import QUERY_BLOCK, AdamStep, Allocate, Packed, aligned
 from compute.exact.float32.modes import check_modes
 from compute.exact.quantize import Float32s, Int64s
 from p2p_aios.errors import invariant
@@ -32,9 +33,11 @@ _THREAD_ROWS_MIN: Final = 128
 """For fewer rows, it does not pay that each thread reads all of a wide right factor."""
 
 
-def pack(b: npt.NDArray[Any]) -> Packed:
+def pack(b: npt.NDArray[Any], allocate: Allocate | None = None) -> Packed:
     check_modes()
-    return Packed.of(b, PANEL_WIDTH)
+    if b.dtype == np.float16 and not _reads_float16():
+        b = b.astype(np.float32)
+    return Packed.of(b, PANEL_WIDTH, allocate)
 
 
 def matmul(a: Float32s, b: Float32s | Packed, bias: Float32s | None = None) -> Float32s:
@@ -120,8 +123,6 @@ def attention(
 ) -> Float32s:
     inputs, y = _checked_heads(q, k, v, head_width), _empty(*q.shape)
     layout = _checked_lengths(lengths, len(q)), head_width, is_causal
-    if len(q) == len(lengths) == 1 and 1 < q.shape[1] // k.shape[1] <= len(k):
-        return _attend_by_groups(q, k, v, head_width)
     longest = max(lengths, default=0) + len(k) - len(q)
     zeros = np.zeros((1, max(longest, head_width)), np.float32)
 
@@ -166,12 +167,16 @@ def adamw(w: Float32s, m: Float32s, v: Float32s, g: Float32s, step: AdamStep) ->
     _spread_rows(rows.adamw, [*state, g.ravel()], *step)
 
 
-def _attend_by_groups(q: Float32s, k: Float32s, v: Float32s, width: int) -> Float32s:
-    """For one token. The heads that share keys pose as tokens, so that the cache is read once."""
-    size = q.shape[1] // k.shape[1]
-    queries = q.reshape(-1, size, width).swapaxes(0, 1).reshape(size, -1)
-    y = attention(queries, k, v, [size], width, is_causal=False)
-    return y.reshape(size, -1, width).swapaxes(0, 1).reshape(q.shape)
+@cache
+def _reads_float16() -> bool:
+    """Test the loops for float16 when a model needs them, so that others need not compile them."""
+    b = (np.arange(200 * 200) * 7919 & 0xFBFF).astype(np.uint16).view(np.float16).reshape(200, 200)
+    packed, wide = Packed.of(b, PANEL_WIDTH, None), b.astype(np.float32)
+    return all(
+        np.array_equal(matmul(wide[:height], short), matmul(wide[:height], plain))
+        for height in (1, 2, 13, 200)
+        for short, plain in ((packed, wide), (packed.T, wide.T))
+    )
 
 
 def _multiply(c: Float32s, start: Float32s, a: Float32s, b: Float32s | Packed) -> None:
@@ -208,17 +213,13 @@ def _multiply_columns(
     if not isinstance(b, Packed):
         products.by_matrix(c, start, a, b[:, columns], room)
         return
-    is_short = b.panels.itemsize == 2
-    panels: npt.NDArray[Any] = b.panels.view(np.uint16) if is_short else b.panels
+    loops = products.LOOPS[b.type_name]
+    panels = b.panels.view(loops.seen_as)
     if b.is_transposed:
-        loop = products.by_transposed_short_panels if is_short else products.by_transposed_panels
-        loop(c, start, a, panels[:, columns], room)
-        return
-    panels = panels[columns.start // PANEL_WIDTH : -(-columns.stop // PANEL_WIDTH)]
-    if is_short:
-        products.by_short_panels(c, start, a, panels, room)
+        loops.by_transpose(c, start, a, panels[:, columns], room)
     else:
-        products.by_panels(c, start, a, panels)
+        own = slice(columns.start // PANEL_WIDTH, -(-columns.stop // PANEL_WIDTH))
+        loops.by_panels(c, start, a, panels[own], room)
 
 
 def _map_rows(loop: Callable[..., None], inputs: Sequence[Float32s], *shared: Any) -> Float32s:
@@ -230,10 +231,7 @@ def _map_rows(loop: Callable[..., None], inputs: Sequence[Float32s], *shared: An
 
 def _spread_rows(loop: Callable[..., None], divided: list[Float32s], *shared: Any) -> None:
     count, work = len(divided[0]), divided[0].size * _VALUE_WORK
-    if count == 1:  # Decoding a token makes hundreds of such calls.
-        loop(*divided, *shared)
-    else:
-        spread(lambda part: loop(*[x[part] for x in divided], *shared), count, work)
+    spread(lambda part: loop(*[x[part] for x in divided], *shared), count, work)
 
 
 def _empty(height: int, width: int) -> Float32s:

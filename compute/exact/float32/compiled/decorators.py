@@ -22,6 +22,8 @@ Row: TypeAlias = Annotated[Float32s, types.Array(types.float32, 1, "A", readonly
 Matrix: TypeAlias = Annotated[Float32s, types.Array(types.float32, 2, "A", readonly=True)]
 Panels: TypeAlias = Annotated[Float32s, types.Array(types.float32, 3, "A", readonly=True)]
 ShortPanels: TypeAlias = Annotated[Any, types.Array(types.uint16, 3, "A", readonly=True)]
+HalfPanels: TypeAlias = Annotated[Any, types.Array(types.int16, 3, "A", readonly=True)]
+"""Numba has no short floats. So uint16 stands for bfloat16, and int16 for float16."""
 Lengths: TypeAlias = Annotated[Int64s, types.Array(types.int64, 1, "A", readonly=True)]
 
 _NUMBERS: Final = {int: types.int64, float: types.float64, bool: types.boolean}
@@ -31,12 +33,13 @@ _OPTIONS: Final = {"_nrt": False, "no_cfunc_wrapper": True}
 _F = TypeVar("_F", bound=Callable[..., Any])
 
 
-def kernel(function: _F, **annotations: Any) -> _F:
+def kernel(function: _F, sources: bytes = b"", **annotations: Any) -> _F:
     """For a function that Python calls. The first call compiles it for its annotated types.
 
+    sources: as `hash_sources` gives, if it uses files outside this folder.
     annotations: replace some of the function's own.
     """
-    dispatcher: Any = compiled(function, _hash_sources(), **_OPTIONS)
+    dispatcher: Any = compiled(function, sources or hash_sources(), **_OPTIONS)
     signature = tuple(
         _NUMBERS.get(kind) or kind.__metadata__[0]
         for name, kind in (function.__annotations__ | annotations).items()
@@ -90,7 +93,8 @@ def written(result: Any = types.void) -> Callable[[Callable[..., Any]], Any]:
 
 
 @cache
-def _hash_sources() -> bytes:
+def hash_sources(*further: Path) -> bytes:
+    """Hash the files from which kernels are compiled."""
     paths = sorted(Path(__file__).parent.glob("*.py"))
-    paths += [Path(formulas.__file__), Path(kernels.__file__)]
+    paths += [Path(formulas.__file__), Path(kernels.__file__), *further]
     return sha256(b"".join(path.read_bytes() for path in paths)).digest()

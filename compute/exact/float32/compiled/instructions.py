@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from llvmlite import ir
-from numba.core import cgutils
+from numba.core import cgutils, types
 from numba.core.registry import cpu_target
 
 Code: TypeAlias = Any
@@ -13,9 +13,15 @@ Code: TypeAlias = Any
 Value: TypeAlias = Any
 """The result of an instruction."""
 
+INT16: Final = ir.IntType(16)
 INT32: Final = ir.IntType(32)
 INT64: Final = ir.IntType(64)
+FLOAT16: Final = ir.HalfType()
 FLOAT32: Final = ir.FloatType()
+
+_TRIPLE, _, _LISTED = cpu_target.target_context.codegen().magic_tuple()
+FEATURES: Final = frozenset(_LISTED.split(","))
+_IS_ARM: Final = _TRIPLE.startswith(("aarch64", "arm64"))
 
 
 class Processor(NamedTuple):
@@ -33,13 +39,11 @@ class Processor(NamedTuple):
 
 
 def _find_processor() -> Processor:
-    triple, _, listed = cpu_target.target_context.codegen().magic_tuple()
-    features = listed.split(",")
-    if triple.startswith(("aarch64", "arm64")):
+    if _IS_ARM:
         return Processor("NEON", 8, 6, 2, 192)
-    if "+avx512f" in features:
+    if "+avx512f" in FEATURES:
         return Processor("AVX-512", 16, 8, 3, 384)
-    if "+fma" in features:
+    if "+fma" in FEATURES:
         return Processor("AVX2", 8, 6, 2, 192)
     return Processor("no FMA", 4, 2, 1, 192, has_fma=False)
 
@@ -55,6 +59,8 @@ class Array:
         self.shape = cgutils.unpack_tuple(code, fields.shape)
         self.strides = cgutils.unpack_tuple(code, fields.strides)
         self._code, self._data = code, fields.data
+        if kind.dtype == types.int16:
+            self._data = code.bitcast(fields.data, FLOAT16.as_pointer())
 
     def at(self, *indices: Value) -> Value:
         """A pointer to a value. Those along the last axis must be adjacent."""
@@ -120,10 +126,12 @@ def shift_to_floats(code: Code, words: Value, bits: int) -> Value:
 def load(code: Code, pointer: Value, lanes: int, count: Value | None = None) -> Value:
     """Read a vector. If only `count` values are there, the other lanes are zero.
 
-    bfloat16 is widened. It only occurs in whole panels, so it needs no count.
+    Short floats are widened. They only occur in whole panels, so they need no count.
     """
     kind = ir.VectorType(pointer.type.pointee, lanes)
     place = code.bitcast(pointer, kind.as_pointer())
+    if kind.element == FLOAT16:
+        return _load_float16(code, place, lanes)
     if kind.element != FLOAT32:
         words = code.zext(code.load(place, align=1), ir.VectorType(INT32, lanes))
         return shift_to_floats(code, words, 16)
@@ -167,6 +175,36 @@ def fma(code: Code, a: Value, b: Value, c: Value) -> Value:
     toward_zero = code.sub(code.bitcast(total, words), code.zext(is_beyond, words))
     odd = code.or_(toward_zero, code.zext(code.fcmp_ordered("!=", lost, doubles(None)), words))
     return code.fptrunc(code.bitcast(odd, doubles), a.type)
+
+
+def narrow(code: Code, number: Value) -> Value:
+    """The bits of the nearest float16."""
+    if _IS_ARM or "+f16c" in FEATURES:
+        return code.bitcast(code.fptrunc(number, FLOAT16), INT16)
+    bits = code.bitcast(number, INT32)
+    size = code.and_(bits, INT32(0x7FFFFFFF))
+    # A normal result drops 13 bits, with ties to even, and the exponent's bias shrinks by 112.
+    half = code.add(code.and_(code.lshr(size, INT32(13)), INT32(1)), INT32(0xFFF))
+    normal = code.lshr(code.sub(code.add(size, half), INT32(112 << 23)), INT32(13))
+    result = call(code, "umin.i32", INT32, normal, INT32(0x7C00))
+    # The last bit of 0.5 is worth as much as that of a subnormal float16.
+    subnormal = code.bitcast(code.fadd(code.bitcast(size, FLOAT32), FLOAT32(0.5)), INT32)
+    result = code.select(code.icmp_unsigned("<", size, INT32(113 << 23)), subnormal, result)
+    result = code.select(code.fcmp_unordered("uno", number, number), INT32(0x7E00), result)
+    return code.trunc(code.or_(result, code.lshr(code.xor(bits, size), INT32(16))), INT16)
+
+
+def _load_float16(code: Code, place: Value, lanes: int) -> Value:
+    """Without the instruction, LLVM would call a library that Numba lacks."""
+    shorts, words, floats = (ir.VectorType(lane, lanes) for lane in (INT16, INT32, FLOAT32))
+    if _IS_ARM or "+f16c" in FEATURES:
+        return code.fpext(code.load(place, align=1), floats)
+    bits = code.zext(code.load(code.bitcast(place, shorts.as_pointer()), align=1), words)
+    size = code.and_(bits, words(0x7FFF))
+    scaled = code.bitcast(code.fmul(shift_to_floats(code, size, 13), floats(2.0**112)), words)
+    is_finite = code.icmp_unsigned("<", size, words(0x7C00))
+    result = code.select(is_finite, scaled, code.or_(scaled, words(0x7F800000)))
+    return code.bitcast(code.or_(result, code.shl(code.xor(bits, size), words(16))), floats)
 
 
 def _integers(numbers: Iterable[int]) -> Value:

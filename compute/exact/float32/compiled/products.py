@@ -5,9 +5,11 @@ to the thread. `start` is c itself, or one row for all.
 """
 
 import threading
-from typing import Final
+from collections.abc import Callable
+from typing import Final, NamedTuple
 
 from compute.exact.float32.compiled.decorators import (
+    HalfPanels,
     Matrix,
     Panels,
     ShortPanels,
@@ -17,10 +19,12 @@ from compute.exact.float32.compiled.decorators import (
 from compute.exact.float32.compiled.instructions import PROCESSOR
 from compute.exact.float32.compiled.tiles import (
     LANES,
+    LINE_TILE_WIDTH,
     PANEL_WIDTH,
     ROW_TILE_PANELS,
     TILE_ROWS,
     copy_line,
+    multiply_line_tile,
     multiply_row_tile,
     multiply_tile,
     transpose_square,
@@ -32,13 +36,14 @@ _BLOCK_PANELS: Final = BLOCK_COLUMNS // PANEL_WIDTH
 """A multiple of ROW_TILE_PANELS. `room` has one more, for a strip of a."""
 _STRIP_ROWS: Final = PANEL_WIDTH // TILE_ROWS * TILE_ROWS
 _WIDENED_ROWS_MIN: Final = 64
-"""With fewer rows, tiles that widen bfloat16 as they read it are faster than a copy."""
+"""With fewer rows, tiles that widen short floats as they read them are faster than a copy."""
+ROOM_SHAPE: Final = (_BLOCK_PANELS + 1, SUM_BLOCK + 1, PANEL_WIDTH)
+"""The spare row keeps the panels from competing for the same sets of the cache."""
 
 
 class _Scratch(threading.local):
     def __init__(self) -> None:
-        # The spare row keeps the panels from competing for the same sets of the cache.
-        self.room = aligned((_BLOCK_PANELS + 1, SUM_BLOCK + 1, PANEL_WIDTH))
+        self.room = aligned(ROOM_SHAPE)
 
 
 scratch: Final = _Scratch()
@@ -101,11 +106,30 @@ def multiply(c: Matrix, start: Matrix, a: Matrix, b: Matrix, room: Panels) -> No
 
 
 by_matrix = kernel(multiply)
-by_panels = kernel(multiply_panels)
 
 
-@kernel
-def by_short_panels(c: Matrix, start: Matrix, a: Matrix, b: ShortPanels, room: Panels) -> None:
+@subroutine
+def multiply_in_place(c: Matrix, start: Matrix, a: Matrix, b: Matrix) -> None:
+    """For a narrow b, which needs no panels. A whole vector is read at the end of its rows."""
+    for k in range(0, a.shape[1], SUM_BLOCK):
+        before, left, right = c if k else start, a[:, k : k + SUM_BLOCK], b[k:]
+        if len(c) == 1 and c.shape[1] % LINE_TILE_WIDTH == 0:
+            for j in range(0, c.shape[1], LINE_TILE_WIDTH):
+                multiply_line_tile(c[:, j:], before[:, j:], left, right[:, j:], 0, 0)
+            continue
+        for row in range(0, len(c), TILE_ROWS):
+            for panel in range(-(-c.shape[1] // PANEL_WIDTH)):
+                multiply_tile(c, before, left, right, row, panel)
+
+
+def _by_panels(c: Matrix, start: Matrix, a: Matrix, b: Panels, _room: Panels) -> None:
+    multiply_panels(c, start, a, b)
+
+
+@subroutine
+def multiply_short_panels(
+    c: Matrix, start: Matrix, a: Matrix, b: ShortPanels, room: Panels
+) -> None:
     if len(c) < _WIDENED_ROWS_MIN:
         multiply_panels(c, start, a, b)
         return
@@ -128,5 +152,20 @@ def _by_transpose(c: Matrix, start: Matrix, a: Matrix, b: Panels, room: Panels) 
             multiply_panels(c[:, columns], (c if k else start)[:, columns], left, room)
 
 
-by_transposed_panels = kernel(_by_transpose)
-by_transposed_short_panels = kernel(_by_transpose, b=ShortPanels)
+class PanelLoops(NamedTuple):
+    """The kernels for a packed matrix of one type."""
+
+    seen_as: str
+    by_panels: Callable[..., None]
+    by_transpose: Callable[..., None]
+
+
+LOOPS: Final = {
+    "F32": PanelLoops("float32", kernel(_by_panels), kernel(_by_transpose)),
+    "BF16": PanelLoops(
+        "uint16", kernel(multiply_short_panels), kernel(_by_transpose, b=ShortPanels)
+    ),
+    "F16": PanelLoops(
+        "int16", kernel(multiply_short_panels, b=HalfPanels), kernel(_by_transpose, b=HalfPanels)
+    ),
+}

@@ -51,13 +51,18 @@ def _mean_and_factor(x: Row, is_centered: bool, epsilon: float) -> tuple[Values,
     return mean, formulas.norm_factor(filled(sum_lanes(squares)) / len(x), epsilon)
 
 
-@kernel
-def norm(y: Matrix, x: Matrix, gain: Row, bias: Row, is_centered: bool, epsilon: float) -> None:
+@subroutine
+def norm_rows(
+    y: Matrix, x: Matrix, gain: Row, bias: Row, is_centered: bool, epsilon: float
+) -> None:
     for row in range(len(x)):
         mean, factor = _mean_and_factor(x[row], is_centered, epsilon)
         for i in range(0, len(gain), CHAINS):
             scaled = (load(x[row], i) - mean) * factor * load(gain, i)
             store(y[row], i, scaled + load(bias, i) if is_centered else scaled)
+
+
+norm = kernel(norm_rows)
 
 
 @kernel
@@ -107,11 +112,14 @@ def gelu_gradient(dx: Matrix, x: Matrix, g: Matrix) -> None:
             store(dx[row], i, formulas.gelu_gradient(load(x[row], i), load(g[row], i)))
 
 
-@kernel
-def swiglu(y: Matrix, gate: Matrix, up: Matrix) -> None:
+@subroutine
+def swiglu_rows(y: Matrix, gate: Matrix, up: Matrix) -> None:
     for row in range(len(y)):
         for i in range(0, y.shape[1], CHAINS):
             store(y[row], i, formulas.swiglu(load(gate[row], i), load(up[row], i)))
+
+
+swiglu = kernel(swiglu_rows)
 
 
 @kernel
@@ -151,8 +159,8 @@ def softmax(y: Matrix, totals: Matrix, x: Matrix) -> None:
         store(totals[row], 0, softmax_row(y[row], x[row], x.shape[1], 1.0))
 
 
-@kernel
-def rotate(x: Matrix, cos: Matrix, sin: Matrix) -> None:
+@subroutine
+def rotate_rows(x: Matrix, cos: Matrix, sin: Matrix) -> None:
     half = cos.shape[1]
     for row in range(len(x)):
         for middle in range(half, x.shape[1], 2 * half):
@@ -161,6 +169,9 @@ def rotate(x: Matrix, cos: Matrix, sin: Matrix) -> None:
                 both = formulas.rotate(load(a, i), load(b, i), load(cos[row], i), load(sin[row], i))
                 store(a, i, both[0])
                 store(b, i, both[1])
+
+
+rotate = kernel(rotate_rows)
 
 
 @kernel

@@ -7,7 +7,8 @@ that no helper has begun: a busy machine, or another caller, never leaves it wai
 
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import pairwise
 from queue import SimpleQueue
 from typing import Final
@@ -22,8 +23,8 @@ _WAKING_WORK: Final = 1 << 21
 class _Share:
     """A part of the work, for the first thread that comes."""
 
-    def __init__(self, function: Callable[[slice], None], part: slice) -> None:
-        self._function, self._part = function, part
+    def __init__(self, function: Callable[[], None]) -> None:
+        self._function = function
         self._taken, self._unfinished = threading.Lock(), threading.Lock()
         self._unfinished.acquire()
         self._error: Exception | None = None
@@ -31,7 +32,7 @@ class _Share:
     def run(self) -> None:
         if self._taken.acquire(blocking=False):
             try:
-                self._function(self._part)
+                self._function()
             except Exception as error:  # noqa: BLE001  The caller raises it.
                 self._error = error
             finally:
@@ -81,10 +82,19 @@ def spread(function: Callable[[slice], None], count: int, work: int, unit: int =
     lead = units * min(_WAKING_WORK / work, 1 / threads)
     ends = {round(lead + (units - lead) * number / threads) * unit for number in range(1, threads)}
     bounds = sorted({0, count, *(end for end in ends if end < count)})
-    shares = [_Share(function, slice(*pair)) for pair in pairwise(bounds)]
-    _helpers.offer(shares[1:])
-    for share in shares:
-        share.run()
-    for error in [share.wait() for share in shares]:
+    together([partial(function, slice(*pair)) for pair in pairwise(bounds)])
+
+
+def together(functions: Sequence[Callable[[], None]]) -> None:
+    """Call all functions, each in a thread of its own if one is free."""
+    shares = list(map(_Share, functions[1:]))
+    try:
+        _helpers.offer(shares)
+        functions[0]()
+    finally:  # Also after Ctrl-C, no helper may go on writing.
+        for share in shares:
+            share.run()
+        errors = [share.wait() for share in shares]
+    for error in errors:
         if error is not None:
             raise error

@@ -33,6 +33,7 @@ TILE_ROWS: Final = PROCESSOR.tile_rows
 PANEL_WIDTH: Final = LANES * PROCESSOR.tile_vectors
 ROW_TILE_PANELS: Final = 4
 """A single row takes several panels at once, or each FMA would wait for the one before."""
+LINE_TILE_WIDTH: Final = 64
 _PREFETCH_ROWS: Final = 16
 """The right factor is fetched so far ahead."""
 _LINE_VALUES: Final = CACHE_LINE_BYTES // 4
@@ -47,6 +48,7 @@ class _Tile(NamedTuple):
     a: Array
     """With any strides."""
     panels: Array
+    """Or a plain matrix, of which PANEL_WIDTH columns count as a panel."""
     row: Value
     panel: Value
 
@@ -66,6 +68,12 @@ def multiply_tile(code: Code, *fields: Value) -> None:
 def multiply_row_tile(code: Code, *fields: Value) -> None:
     """Calculate a `_Tile` of one row and ROW_TILE_PANELS whole panels."""
     _write_tile(code, _Tile(*fields), 1, ROW_TILE_PANELS * PANEL_WIDTH)
+
+
+@written()
+def multiply_line_tile(code: Code, *fields: Value) -> None:
+    """Calculate a `_Tile` of one row and LINE_TILE_WIDTH columns."""
+    _write_tile(code, _Tile(*fields), 1, LINE_TILE_WIDTH)
 
 
 @written()
@@ -134,15 +142,22 @@ def _write_chains(code: Code, tile: _Tile, rows: list[Value], width: int) -> lis
     with counted_loop(code, a.shape[1]) as term:
         rights = []
         for offset in offsets:
-            panel, column = divmod(offset, PANEL_WIDTH)
-            top = tile.panels.at(code.add(tile.panel, INT64(panel)), INT64(0), INT64(column))
-            place = code.gep(top, [code.mul(term, INT64(PANEL_WIDTH))])
-            rights.append(load(code, place, LANES))
-            if column % _LINE_VALUES == 0:
-                prefetch(code, code.gep(place, [INT64(_PREFETCH_ROWS * PANEL_WIDTH)]))
+            rights.append(load(code, _locate(code, tile, term, offset), LANES))
+            if offset % PANEL_WIDTH % _LINE_VALUES == 0:
+                prefetch(code, _locate(code, tile, code.add(term, INT64(_PREFETCH_ROWS)), offset))
         distance = code.mul(term, a.strides[1])
         for left, chains in zip(lefts, sums, strict=True):
             factor = broadcast(code, code.load(advance(code, left, distance), align=1), LANES)
             for right, chain in zip(rights, chains, strict=True):
                 code.store(fma(code, factor, right, code.load(chain)), chain)
     return sums
+
+
+def _locate(code: Code, tile: _Tile, term: Value, offset: int) -> Value:
+    """A pointer into the right factor, so many columns from the tile's first."""
+    if len(tile.panels.shape) == 2:
+        first = code.mul(tile.panel, INT64(PANEL_WIDTH))
+        return tile.panels.at(term, code.add(first, INT64(offset)))
+    panel, column = divmod(offset, PANEL_WIDTH)
+    top = tile.panels.at(code.add(tile.panel, INT64(panel)), INT64(0), INT64(column))
+    return code.gep(top, [code.mul(term, INT64(PANEL_WIDTH))])

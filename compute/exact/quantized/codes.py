@@ -1,0 +1,127 @@
+"""How machine code finds the integers of `blocks` in the words of a panel.
+
+A block consists of *pieces* of 32 weights, and a piece of eight *quads*: words with four codes.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from compute.exact.quantized.words import Int
+
+PIECE_WEIGHTS: Final = 32
+QUADS: Final = range(8)
+_EACH_BYTE: Final = 0x01010101
+
+Word = Callable[[int], Int]
+"""Reads the word with this number."""
+
+
+class Chain(NamedTuple):
+    """Quads whose products are added in shorts, before they are multiplied by their scale.
+
+    That is exact if 2 × len(quads) × 127 × the largest |code - zero| is below 2^15.
+    """
+
+    quads: range
+    zero: int = 0
+    """The code that stands for zero."""
+
+
+class ChainWeights(NamedTuple):
+    """Each weight is scale × (code - zero)."""
+
+    codes: Sequence[Int]
+    """For each quad of its chain."""
+    scale: Int
+
+
+class Decoding(NamedTuple):
+    chains: Sequence[Chain]
+    """Of each piece."""
+    read: Callable[[Word, int], list[ChainWeights]]
+    """The weights of each chain of the piece with this number."""
+    shift: Callable[[Word, int], Int] | None = None
+    """If blocks have a second factor: its integer, which all weights of this piece share."""
+
+
+def _bits(word: Int, first: int, count: int) -> Int:
+    """So many bits of each byte."""
+    return (word >> first) & (2**count - 1) * _EACH_BYTE
+
+
+def _one(word: Word, _piece: int) -> Int:
+    return word(0).like(1)
+
+
+def _q4_0(word: Word, piece: int) -> list[ChainWeights]:
+    codes = [_bits(word(quad % 4), quad // 4 * 4, 4) for quad in QUADS]
+    return [ChainWeights(codes, _one(word, piece))]
+
+
+def _q5_0(word: Word, piece: int) -> list[ChainWeights]:
+    codes = []
+    for quad in QUADS:
+        # The product moves four neighbouring bits to bit 4 of one byte each.
+        high = (((word(0) >> 4 * quad) & 15) * 0x02040810) & 16 * _EACH_BYTE
+        codes.append(_bits(word(1 + quad % 4), quad // 4 * 4, 4) | high)
+    return [ChainWeights(codes, _one(word, piece))]
+
+
+def _q5_1(word: Word, piece: int) -> list[ChainWeights]:
+    [(codes, scale)] = _q5_0(word, piece)
+    return [ChainWeights(codes[:4], scale), ChainWeights(codes[4:], scale)]
+
+
+def _q8_0(word: Word, piece: int) -> list[ChainWeights]:
+    """Whole bytes would overflow a short, so each is split: low + 16 × (high - 8)."""
+    low = [_bits(word(quad), 0, 4) for quad in QUADS]
+    high = [_bits(word(quad), 4, 4) ^ 8 * _EACH_BYTE for quad in QUADS]
+    return [ChainWeights(low, _one(word, piece)), ChainWeights(high, _one(word, piece) * 16)]
+
+
+def _q4_k(word: Word, piece: int) -> list[ChainWeights]:
+    codes = [_bits(word(3 + piece // 2 * 8 + quad), piece % 2 * 4, 4) for quad in QUADS]
+    return [ChainWeights(codes, _six_bits(word, piece, 0))]
+
+
+def _q5_k(word: Word, piece: int) -> list[ChainWeights]:
+    codes, scale = [], _six_bits(word, piece, 0)
+    for quad in QUADS:
+        low = _bits(word(11 + piece // 2 * 8 + quad), piece % 2 * 4, 4)
+        codes.append(low | (_bits(word(3 + quad), piece, 1) << 4))
+    return [ChainWeights(codes[:4], scale), ChainWeights(codes[4:], scale)]
+
+
+def _q6_k(word: Word, piece: int) -> list[ChainWeights]:
+    codes, (half, quarter) = [], divmod(piece, 4)
+    for quad in QUADS:
+        low = _bits(word(16 * half + quarter % 2 * 8 + quad), quarter // 2 * 4, 4)
+        codes.append(low | (_bits(word(32 + 8 * half + quad), 2 * quarter, 2) << 4))
+    scales = word(48 + piece // 2) >> piece % 2 * 16
+    first, second = scales << 24 >> 24, scales << 16 >> 24
+    return [ChainWeights(codes[:4], first), ChainWeights(codes[4:], second)]
+
+
+def _six_bits(word: Word, piece: int, number: int) -> Int:
+    """The scale (number 0) or the minimum (1) of a piece of Q4_K or Q5_K."""
+    if piece < 4:
+        four = _bits(word(number), 0, 6)
+    else:
+        four = _bits(word(2), 4 * number, 4) | (_bits(word(number), 6, 2) << 4)
+    return (four >> piece % 4 * 8) & 255
+
+
+def _minimum(word: Word, piece: int) -> Int:
+    return _six_bits(word, piece, 1) * -1
+
+
+_HALVES: Final = (Chain(QUADS[:4]), Chain(QUADS[4:]))
+DECODINGS: Final = {
+    "Q4_0": Decoding([Chain(QUADS, zero=8)], _q4_0),
+    "Q5_0": Decoding([Chain(QUADS, zero=16)], _q5_0),
+    "Q5_1": Decoding(_HALVES, _q5_1, _one),
+    "Q8_0": Decoding([Chain(QUADS), Chain(QUADS, zero=8)], _q8_0),
+    "Q4_K": Decoding([Chain(QUADS)], _q4_k, _minimum),
+    "Q5_K": Decoding(_HALVES, _q5_k, _minimum),
+    "Q6_K": Decoding([Chain(QUADS[:4], zero=32), Chain(QUADS[4:], zero=32)], _q6_k),
+}

@@ -1,0 +1,110 @@
+"""The two tasks of causal attention with a cache. A band is a span, and a part is a key head.
+
+x has the queries, keys and values side by side. Tiles read the cache where it lies.
+"""
+
+import math
+from functools import cache
+from typing import Any, Final
+
+from numba import types
+
+from compute.exact.float32.cached import BLOCK_TOKENS, KEYS, VALUES
+from compute.exact.float32.compiled.decorators import Matrix, subroutine, written
+from compute.exact.float32.compiled.instructions import FLOAT16, INT64, Array, Code, Value, narrow
+from compute.exact.float32.compiled.products import multiply_in_place
+from compute.exact.float32.compiled.rows import rotate_rows, softmax_row, sum_products
+from compute.exact.steps.table import (
+    VIEWERS,
+    Operation,
+    Step,
+    Task,
+    operands,
+    view_floats,
+    view_spans,
+)
+
+SPAN_ROWS: Final = 24
+"""The scores of so many queries are in memory at once."""
+
+
+@cache
+def remembering(type_name: str) -> Task:
+    """Make the task that rotates queries and keys, and puts keys and values into the cache.
+
+    Its other input has the cosines and then the sines of each row's angles.
+    """
+    view = VIEWERS[type_name]
+
+    def remember(op: Operation, step: Step, band: int, head: int) -> None:
+        _, x, turns = operands(op, step, band)
+        span, width = view_spans(step.spans, (step.span_count,))[band], op.head_width
+        group_width, key = op.y_width // op.parts, op.y_width + head * width
+        cos, sin = turns[:, : width // 2], turns[:, width // 2 : width]
+        rotate_rows(x[:, head * group_width : (head + 1) * group_width], cos, sin)
+        rotate_rows(x[:, key : key + width], cos, sin)
+        held = view(span.cache, (op.layer + 1, op.parts, 2, span.room * width))[op.layer, head]
+        for row in range(len(x)):
+            place = span.place + row
+            first_key = (place - place % BLOCK_TOKENS) * width + place % BLOCK_TOKENS
+            for i in range(width):
+                _put(held[KEYS], first_key + i * BLOCK_TOKENS, x[row, key + i])
+                _put(held[VALUES], place * width + i, x[row, key + op.parts * width + i])
+
+    return Task(remember, type_name)
+
+
+@cache
+def attending(type_name: str) -> Task:
+    """Make the task that attends with all queries of a key head."""
+    view = VIEWERS[type_name]
+
+    def attend(op: Operation, step: Step, band: int, head: int) -> None:
+        y, x, _ = operands(op, step, band)
+        span, width = view_spans(step.spans, (step.span_count,))[band], op.head_width
+        outer, blocks = (op.layer + 1, op.parts, 2), span.room // BLOCK_TOKENS
+        keys = view(span.cache, (*outer, blocks, width, BLOCK_TOKENS))[op.layer, head, KEYS]
+        values = view(span.cache, (*outer, span.room, width))[op.layer, head, VALUES]
+        group = op.y_width // op.parts // width
+        # For one token, the heads of the group pose as rows, so that the cache is read once.
+        is_grouped = len(y) == 1 and group <= SPAN_ROWS
+        for number in range(1 if is_grouped else group):
+            first = (head * group + number) * width
+            results, queries = y[:, first : first + width], x[:, first : first + width]
+            if is_grouped:
+                results = view_floats(_address_of(results), (group, width))
+                queries = view_floats(_address_of(queries), (group, width))
+            _attend(results, queries, keys, values[: span.place + len(y)], span.place + 1, step)
+
+    return Task(attend, type_name)
+
+
+@subroutine
+def _attend(y: Matrix, q: Matrix, keys: Any, values: Any, least: int, step: Step) -> None:
+    """The first row sees `least` tokens, and each other one more, as far as there are values."""
+    count, scale = len(values), 1 / math.sqrt(q.shape[1])
+    weights = view_floats(step.scores, (len(q), step.score_width))[:, :count]
+    zeros = view_floats(step.zeros, (1, step.score_width))
+    for first in range(0, count, BLOCK_TOKENS):
+        scores = weights[:, first : first + BLOCK_TOKENS]
+        multiply_in_place(scores, zeros, q, keys[first // BLOCK_TOKENS])
+    for row in range(len(q)):
+        softmax_row(weights[row], weights[row], min(least + row, count), scale)
+    multiply_in_place(y, zeros, weights, values)
+    # A hidden value has the weight 0, which only changes a sum if it is not finite.
+    if least < count and math.isnan(sum_products(y[0], zeros[0])):
+        for row in range(len(q)):
+            one = slice(row, row + 1)
+            multiply_in_place(y[one], zeros, weights[one, : least + row], values)
+
+
+@written()
+def _put(code: Code, row: Array, index: Value, value: Value) -> None:
+    place = row.at(index)
+    stored = narrow(code, value) if place.type.pointee == FLOAT16 else value
+    code.store(stored, code.bitcast(place, stored.type.as_pointer()))
+
+
+@written(types.int64)
+def _address_of(code: Code, x: Array) -> Value:
+    return code.ptrtoint(x.at(INT64(0), INT64(0)), INT64)

@@ -1,0 +1,203 @@
+"""Turns the operations that a network calls into a `Program`."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from compute.exact.float32 import compiled
+from compute.exact.float32.cached import CacheLayout
+from compute.exact.float32.compiled.tiles import PANEL_WIDTH
+from compute.exact.float32.kernels import Packed
+from compute.exact.float32.tape import FrozenMatrix, Node
+from compute.exact.quantize import Float32s
+from compute.exact.quantized.matrix import QuantizedMatrix
+from compute.exact.quantized.tiles import TILE_ROWS
+from compute.exact.steps import attention, products, rows
+from compute.exact.steps.program import LINE_COLUMNS, STEP_ROWS, Program
+from compute.exact.steps.table import OPERATION, Task
+from p2p_aios.errors import invariant
+
+_BAND_ROWS: Final = 4
+"""Of the operations that treat each row by itself."""
+_PART_BYTES: Final = 128 << 10
+"""So much of a quantized matrix stays in the second cache, beside the inputs."""
+_PARTS_UNIT: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class _Columns:
+    node: Node
+    first: int
+    width: int
+
+    @classmethod
+    def of(cls, node: Node, columns: slice = slice(None)) -> "_Columns":
+        first, end, _ = columns.indices(node.value.shape[1])
+        return cls(node, first, end - first)
+
+
+class Recorder:
+    """The `Operations`, on nodes without rows. It checks the shapes, because tasks trust them."""
+
+    def __init__(self) -> None:
+        self._inputs: list[Node] = []
+        self._operations: list[dict[str, Any]] = []
+        """The fields of each `OPERATION`, with arrays for addresses and `_Columns` for columns."""
+        self._zeros: dict[int, Float32s] = {}
+        self._row_work = 0
+
+    def input(self, width: int) -> Node:
+        """Declare the next argument of `Program.run`."""
+        self._inputs.append(_empty(width))
+        return self._inputs[-1]
+
+    def finish(self, result: Node) -> Program:
+        """Make the program, and compile the tasks that no earlier one had."""
+        starts, width = self._place_nodes(result)
+        table, constants = np.zeros(len(self._operations), OPERATION), []
+        for record, fields in zip(table, self._operations, strict=True):
+            for name, value in fields.items():
+                if isinstance(value, _Columns):
+                    record[name] = starts[value.node] + value.first
+                elif isinstance(value, np.ndarray):
+                    invariant(value.flags.c_contiguous, "an address says where all values are")
+                    constants.append(value)
+                    record[name] = value.ctypes.data
+                else:
+                    record[name] = value
+        ends = [slice(starts[own], starts[own] + _width(own)) for own in (*self._inputs, result)]
+        return Program(table, ends[:-1], ends[-1], width, self._row_work, constants)
+
+    def linear(self, x: Node, weight: Node) -> Node:
+        return self.frozen_linear(x, [compiled.pack(weight.value.T)], None)
+
+    def frozen_linear(self, x: Node, parts: Sequence[FrozenMatrix], bias: Float32s | None) -> Node:
+        width, first = sum(part.shape[1] for part in parts), 0
+        y = _empty(width)
+        if bias is None:
+            bias = self._zeros.setdefault(width, np.zeros(width, np.float32))
+        invariant(bias.shape == (width,), "each output has a bias")
+        for part in parts:
+            columns = slice(first, first + part.shape[1])
+            self._multiply(_Columns.of(y, columns), _Columns.of(x), part, bias=bias[columns])
+            first = columns.stop
+        return y
+
+    def add_linear(self, total: Node, columns: slice, x: Node, weight: Node) -> Node:
+        self._multiply(_Columns.of(total, columns), _Columns.of(x), compiled.pack(weight.value.T))
+        return total
+
+    def add(self, a: Node, b: Node) -> Node:
+        invariant(_width(a) == _width(b), "the terms have one width")
+        y = _empty(_width(a))
+        self._record(rows.add, _Columns.of(y), _Columns.of(a), other=_Columns.of(b))
+        return y
+
+    def norm(self, x: Node, gain: Float32s, bias: Float32s | None, epsilon: float) -> Node:
+        invariant(bias is None, "decoders have RMS norms")
+        y = _empty(_width(x))
+        self._norm(_Columns.of(y), _Columns.of(x), gain, epsilon)
+        return y
+
+    def norm_heads(self, x: Node, columns: slice, gain: Float32s, epsilon: float) -> Node:
+        """It overwrites x, which nothing else may use."""
+        self._norm(_Columns.of(x, columns), _Columns.of(x, columns), gain, epsilon)
+        return x
+
+    def swiglu(self, x: Node) -> Node:
+        y = _empty(_width(x) // 2)
+        self._record(rows.swiglu, _Columns.of(y), _Columns.of(x))
+        return y
+
+    def attend(self, layout: CacheLayout, turns: Node, x: Node, layer: int) -> Node:
+        """Rotate queries and keys, extend the caches, and attend to them.
+
+        turns: the cosines and then the sines of the angles. x: as in `Tape.attention`.
+        """
+        key_width = layout.key_heads * layout.head_width
+        invariant(_width(x) % key_width == 0 and layer < layout.layers, "the cache fits")
+        y = _empty(_width(x) - 2 * key_width)
+        for make_task in (attention.remembering, attention.attending):
+            self._record(
+                make_task(layout.type_name),
+                _Columns.of(y),
+                _Columns.of(x),
+                band_rows=0,
+                parts=layout.key_heads,
+                other=_Columns.of(turns),
+                head_width=layout.head_width,
+                layer=layer,
+            )
+        return y
+
+    def _norm(self, y: _Columns, x: _Columns, gain: Float32s, epsilon: float) -> None:
+        invariant(x.width % len(gain) == 0, "a row consists of whole heads")
+        self._record(rows.rms_norm, y, x, weights=gain, head_width=len(gain), epsilon=epsilon)
+
+    def _multiply(self, y: _Columns, x: _Columns, matrix: FrozenMatrix, **fields: Any) -> None:
+        invariant(matrix.shape == (x.width, y.width), "the factors fit each other")
+        self._row_work += x.width * y.width
+        if isinstance(matrix, QuantizedMatrix):
+            self._record(products.rounding(matrix.kind), y, x, TILE_ROWS)
+            parts = -(-matrix.words.nbytes // (_PART_BYTES * _PARTS_UNIT)) * _PARTS_UNIT
+            fields |= {"weights": matrix.words, "factors": matrix.factors}
+            self._record(products.quantized_product(matrix.kind), y, x, TILE_ROWS, parts, **fields)
+        else:
+            parts = -(-y.width // products.PART_COLUMNS)
+            fields |= {"weights": _panels_of(matrix)}
+            self._record(products.float_product(matrix.type_name), y, x, STEP_ROWS, parts, **fields)
+
+    def _record(
+        self,
+        task: Task,
+        y: _Columns,
+        x: _Columns,
+        band_rows: int = _BAND_ROWS,
+        parts: int = 1,
+        **fields: Any,
+    ) -> None:
+        fields |= {"task": task.address, "band_rows": band_rows, "parts": parts}
+        self._operations.append(fields | {"y": y, "y_width": y.width, "x": x, "x_width": x.width})
+
+    def _place_nodes(self, result: Node) -> tuple[dict[Node, int], int]:
+        """The first column of each node, and the width of all. Later nodes reuse free columns."""
+        uses = [
+            [value.node for value in fields.values() if isinstance(value, _Columns)]
+            for fields in self._operations
+        ]
+        uses = [self._inputs, *uses, [result]]
+        last_uses = {node: number for number, nodes in enumerate(uses) for node in nodes}
+        starts: dict[Node, int] = {}
+        free: dict[int, list[int]] = defaultdict(list)
+        total = 0
+        for number, nodes in enumerate(uses):
+            for node in nodes:
+                if node in starts:
+                    continue
+                if free[_width(node)]:
+                    starts[node] = free[_width(node)].pop()
+                else:
+                    starts[node] = total
+                    total += -(-_width(node) // LINE_COLUMNS) * LINE_COLUMNS
+            for node in dict.fromkeys(nodes):
+                if last_uses[node] == number:
+                    free[_width(node)].append(starts[node])
+        return starts, total
+
+
+def _empty(width: int) -> Node:
+    return Node(np.empty((0, width), np.float32))
+
+
+def _width(node: Node) -> int:
+    return int(node.value.shape[1])
+
+
+def _panels_of(matrix: Packed) -> npt.NDArray[Any]:
+    is_ours = matrix.panels.shape[2] == PANEL_WIDTH and not matrix.is_transposed
+    invariant(is_ours, "the compiled kernels have packed the factor")
+    return matrix.panels
