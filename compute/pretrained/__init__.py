@@ -1,8 +1,9 @@
 """Pretrained models as Hugging Face stores them.
 
-`files` hashes and opens them, `hub` downloads them, `config` and `weights` turn them into
-what `compute.exact.transformer` takes, and `text` turns texts and chats into tokens, with
-their `template`. `bases` finds the model of a task.
+`files` opens them as the `Pretrained` of `model`, and `gguf` does so for llama.cpp's format. `hub`
+downloads them if there is `room`, and `hashes` identifies them. `config`, `weights` and `stored`
+turn them into what `compute.exact.transformer` takes, and `text` turns texts and chats into tokens,
+with their `template`. `bases` finds the model of a task.
 The files may come from anybody: none of them is run as Python.
 Other packages use `api`.
 

@@ -14,9 +14,12 @@ from compute.pretrained.bases import (
 from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import PREPROCESSOR, read_settings, write_config
 from compute.pretrained.embedding import embedding_rule
-from compute.pretrained.files import CheckModel, Pretrained, open_pretrained
+from compute.pretrained.files import open_pretrained
+from compute.pretrained.gguf.names import is_gguf_name
 from compute.pretrained.heads import CROSS_ENCODER
+from compute.pretrained.model import CheckModel, Pretrained
 from compute.pretrained.pairs import EncodedPair
+from compute.pretrained.room import memory_bytes
 from compute.pretrained.template import ChatMessage
 from compute.pretrained.text import ROLES, TextCoder
 from compute.pretrained.thoughts import has_thought
@@ -25,7 +28,7 @@ from compute.pretrained.uses import (
     check_chats,
     check_decoder,
     check_encoder,
-    check_takes_texts,
+    check_learns_texts,
+    check_trainable,
     check_use,
 )
-from compute.pretrained.weights import open_tensors

@@ -7,7 +7,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from compute.pretrained.files import CheckModel, Pretrained, open_pretrained
+from compute.pretrained.files import open_pretrained
+from compute.pretrained.gguf.names import TYPED_NAME, is_gguf_name
+from compute.pretrained.model import CheckModel, Pretrained
 from compute.pretrained.text import TextCoder
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import OnStep as OnStep
@@ -25,8 +27,8 @@ def open_base(
     size_max: int | None = None,
     check: CheckModel | None = None,
 ) -> Pretrained:
-    """As `open_pretrained`, but the files of a name are hashed only once."""
-    key = os.path.abspath(name) if name and os.path.isdir(name) else name
+    """As `open_pretrained`, but a name is opened only once."""
+    key = _plain_name(name)
     with _TURN:
         if key not in _BY_NAME:
             _BY_NAME[key] = open_pretrained(
@@ -74,8 +76,8 @@ def find_base(
     if pretrained is None:
         raise Invalid(
             "base_missing",
-            f"this model needs a folder with the pretrained model whose id is {wanted.id.hex()}; "
-            f"set {FOLDERS_VARIABLE} to it",
+            "this model needs the folder or GGUF file of the pretrained model whose id is "
+            f"{wanted.id.hex()}; set {FOLDERS_VARIABLE} to it",
         )
     pretrained = pretrained.with_id(wanted.id) or pretrained
     if (pretrained.base.id, pretrained.base.parameters) != (wanted.id, wanted.parameters):
@@ -91,8 +93,11 @@ def find_coder(wanted: PretrainedBase) -> TextCoder:
 def find_opened(
     wanted: PretrainedBase, folders: Iterable[str] = (), on_progress: OnStep = quietly
 ) -> Pretrained | None:
-    """Among those that are open, and else in these folders. Raises as `open_pretrained`."""
-    if present := [one for one in _opened(wanted) if one.folder.is_dir()]:
+    """Among those that are open, and else in these folders or GGUF files.
+
+    Raises as `open_pretrained`.
+    """
+    if present := [one for one in _opened(wanted) if one.path.exists()]:
         return present[0]
     named = (open_base(folder, on_progress) for folder in folders if _is_model(folder))
     return next((own for one in named if (own := one.with_id(wanted.id))), None)
@@ -109,5 +114,14 @@ def _opened(wanted: PretrainedBase) -> list[Pretrained]:
         return [own for one in _BY_NAME.values() if (own := one.with_id(wanted.id))]
 
 
-def _is_model(folder: str) -> bool:
-    return bool(folder) and os.path.isfile(Path(folder, "config.json"))
+def _is_model(place: str) -> bool:
+    if os.path.isfile(place):
+        return is_gguf_name(place)
+    return bool(place) and os.path.isfile(Path(place, "config.json"))
+
+
+def _plain_name(name: str) -> str:
+    if os.path.exists(name):
+        return os.path.abspath(name)
+    typed = TYPED_NAME.fullmatch(name)
+    return f"{typed[1]}:{typed[2].upper()}{typed[3]}" if typed else name

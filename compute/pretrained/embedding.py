@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from compute.exact.transformer.architecture import unsupported
 from compute.pretrained.config import malformed, read_document, read_settings
-from compute.pretrained.files import FindFile, Pretrained
 from compute.pretrained.heads import is_sigmoid, read_length
+from compute.pretrained.model import FindFile, Pretrained
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 

@@ -1,24 +1,16 @@
-"""Which files belong to a pretrained model, their hashes, and the exact model that they give."""
+"""Opens a pretrained model by its name, and finds the files of one in transformers' format."""
 
 import hashlib
 import os
-import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass, field, replace
-from functools import cached_property, partial
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
-from compute.exact.transformer import VERSION
-from compute.exact.transformer.architecture import Architecture, unsupported
-from compute.exact.transformer.decoder import Decoder
-from compute.exact.transformer.encoder import Encoder
-from compute.exact.transformer.heads import SequenceClassifier
+from compute.exact.transformer.architecture import unsupported
 from compute.exact.transformer.image_architecture import ImageArchitecture
-from compute.exact.transformer.image_encoder import ImageEncoder
-from compute.exact.transformer.layers import Tensors
-from compute.exact.transformer.opening import open_model
 from compute.pretrained.alternatives import nearest_to, suggesting
 from compute.pretrained.config import (
     PREPROCESSOR,
@@ -28,30 +20,34 @@ from compute.pretrained.config import (
     read_settings,
     read_text,
 )
+from compute.pretrained.gguf.header import shown
+from compute.pretrained.gguf.names import NAMES_SHOWN, describe_types, first_files, is_gguf_name
+from compute.pretrained.hashes import FileHasher, unchanged
 from compute.pretrained.heads import (
     CROSS_ENCODER,
-    PretrainedHead,
     changes_activation,
     has_one_output,
-    read_head,
 )
+from compute.pretrained.model import (
+    SHARD,
+    SHARDS_MAX,
+    CheckModel,
+    FindFile,
+    Pretrained,
+    existing_file,
+)
+from compute.pretrained.room import check_memory, check_parameters, describe_size
 from compute.pretrained.text import ADDED_TOKENS, TEMPLATE, TOKENIZER, TOOL_TEMPLATE, TextCoder
-from compute.pretrained.weights import head_among, open_tensors, tensor_names
+from compute.pretrained.weights import find_tensors, tensor_names
 from compute.pretrained.wordpiece import VOCABULARY, is_wordpiece
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.types.answers import Skill
-from p2p_aios.types.pretrained import FILE_UNSUPPORTED, PretrainedBase
-from p2p_aios.units import Hash
+from p2p_aios.progress import OnStep, quietly
+from p2p_aios.types.pretrained import FILE_UNSUPPORTED
 
 if TYPE_CHECKING:
     from compute.pretrained.hub import HubSnapshot
 
-_M = TypeVar("_M", Encoder, Decoder)
-FindFile = Callable[[str], Path | None]
-CheckModel = Callable[["Pretrained"], object]
-"""Raises Invalid if a model does not fit its use. It may get one whose weights are still absent."""
-SHARDS_MAX: Final = 256
 HEADER_BYTES_MAX: Final = 1 << 18
 """So much of the weights is read before their download. It names about 2,000 tensors."""
 _OPTIONAL: Final = (
@@ -62,166 +58,10 @@ _OPTIONAL: Final = (
 )
 _WEIGHTS: Final = "model.safetensors"
 _INDEX: Final = "model.safetensors.index.json"
-_SHARD: Final = re.compile(r"\w[\w.-]{0,100}\.safetensors", re.ASCII)
-
-
-@dataclass(frozen=True, eq=False)
-class Pretrained:
-    """What only a model for texts has, or only one for images, raises `pretrained_misfit`."""
-
-    folder: Path
-    commit: str | None
-    """Of the hub; None for a folder."""
-    architecture: Architecture
-    hashes: Mapping[str, str]
-    """The SHA-256 of each file that has an effect, by its name, in the order of the names."""
-    coder: TextCoder
-    repository: str = ""
-    """OWNER/NAME on the hub. Empty for a folder, or if a mirror names no owner."""
-    hub_name: str = ""
-    """The same, also without an owner."""
-    images: ImageArchitecture | None = None
-    """Of a model for images. Each use of its `architecture` or `coder` raises."""
-    tensors: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    """Their names, which can be known before the weights are there. Empty: ask the weights."""
-    first_coder: TextCoder | None = field(default=None, repr=False)
-    """By version 1 of the settings. None if that reads the whole model in the same way."""
-
-    @cached_property
-    def former(self) -> "Pretrained":
-        """The model as AIOS 0.13 reads it. If that ignores a setting, it has another id."""
-        if self.first_coder is None:
-            return self
-        added = (TOOL_TEMPLATE, CROSS_ENCODER, ADDED_TOKENS)
-        hashes = {name: digest for name, digest in self.hashes.items() if name not in added}
-        return replace(self, hashes=hashes, coder=self.first_coder, first_coder=None)
-
-    def with_id(self, id: bytes) -> "Pretrained | None":
-        """The reading of these files that has this id, if there is one."""
-        return next((own for own in (self, self.former) if own.id == id.hex()), None)
-
-    @property
-    def takes_images(self) -> bool:
-        return self.images is not None
-
-    @property
-    def sizes(self) -> Architecture | ImageArchitecture:
-        return self.images or self.architecture
-
-    @property
-    def image_architecture(self) -> ImageArchitecture:
-        if self.images is None:
-            raise Invalid("pretrained_misfit", f"{self.base.title} takes texts, not images")
-        return self.images
-
-    @property
-    def id(self) -> str:
-        """The SHA-256 of what `sha256sum` prints for the files. Their place does not count."""
-        listing = "".join(f"{digest}  {name}\n" for name, digest in self.hashes.items())
-        if self.first_coder is not None:
-            listing += "settings 2\n"
-        return hashlib.sha256(listing.encode()).hexdigest()
-
-    @property
-    def base(self) -> PretrainedBase:
-        """As a task names it."""
-        name = self.repository and f"{self.repository}@{self.commit}"
-        return PretrainedBase(name, Hash(bytes.fromhex(self.id)), self.sizes.parameters)
-
-    @property
-    def weights(self) -> list[Path]:
-        return [self.folder / name for name in self.hashes if _SHARD.fullmatch(name)]
-
-    @property
-    def head(self) -> str | None:
-        """As `head_among`. None for images: such a model serves only as the base of a new head."""
-        return None if self.takes_images else head_among(self.tensors or tensor_names(self.weights))
-
-    @property
-    def skill(self) -> Skill:
-        """What it does with texts as it is. Raises as `read_head`."""
-        if self.head:
-            return Skill.RERANK if self.read_head().is_reranker else Skill.CLASSIFY
-        if not self.architecture.is_decoder:
-            return Skill.EMBED
-        return Skill.CHAT if self.coder.has_template else Skill.COMPLETE
-
-    @property
-    def oldest_arithmetic(self) -> int:
-        """The first version of the exact pass whose programs can open it."""
-        return 2 if VOCABULARY in self.hashes else self.sizes.oldest_arithmetic
-
-    def check_version(self, arithmetic: int) -> None:
-        """Raises Invalid(`pretrained_unsupported`), as the programs of that version do."""
-        if not self.takes_images:
-            self.architecture.check_version(arithmetic)
-        if arithmetic < self.oldest_arithmetic:
-            raise unsupported(f"without {TOKENIZER}, it needs version 2 of the exact pass")
-
-    def settings(self, file: str) -> dict[str, Any]:
-        """Empty unless `id` covers this file. Raises as `read_settings`."""
-        return read_settings(self.folder / file if file in self.hashes else None)
-
-    def read_head(self) -> PretrainedHead:
-        """Raises Invalid: `pretrained_misfit`, `pretrained_unsupported`, `pretrained_malformed`."""
-        if self.head is None:
-            raise Invalid("pretrained_misfit", "this model has no head for texts")
-        config, tokenizer = self.settings("config.json"), self.settings("tokenizer_config.json")
-        return read_head(
-            self.head, config, tokenizer, self.architecture, self.settings(CROSS_ENCODER)
-        )
-
-    def check_headless(self) -> None:
-        """Raises Invalid(`pretrained_unsupported`): without its head, it would be another model."""
-        if head := self.head:
-            raise unsupported(f"it has a head ({head}), as a classifier or a reranker has")
-
-    @contextmanager
-    def further_files(self, renew: bool = False) -> Iterator[FindFile]:
-        """Gives files of the same folder or commit that `id` does not cover."""
-        if not self.hub_name:
-            yield partial(_existing, self.folder)
-            return
-        from compute.pretrained.hub import HubSnapshot
-
-        snapshot = HubSnapshot(f"{self.hub_name}@{self.commit}", renew, lambda *_: None)
-        yield snapshot.fetch
-        snapshot.remember({})
-
-    def load(self, kind: type[_M], arithmetic: int = VERSION) -> _M:
-        """Raises Invalid: `pretrained_misfit`, `pretrained_malformed`, `pretrained_unsupported`;
-        Unavailable: `arithmetic_differs`, `memory_exhausted`."""
-        if self.architecture.is_decoder != (kind is Decoder):
-            why = "is an encoder, and cannot chat" if kind is Decoder else "is no encoder"
-            raise Invalid("pretrained_misfit", f"this model {why}")
-        self.check_version(arithmetic)
-        with self._open_tensors() as tensors:
-            return open_model(kind, self.architecture, tensors, arithmetic)
-
-    def load_image_encoder(self, arithmetic: int = VERSION) -> ImageEncoder:
-        """Raises as `load`."""
-        sizes = self.image_architecture
-        with self._open_tensors() as tensors:
-            return open_model(ImageEncoder, sizes, tensors, arithmetic)
-
-    def load_classifier(self, arithmetic: int = VERSION) -> SequenceClassifier:
-        """The encoder with its own head. Raises as `read_head` and `load`."""
-        head, sizes = self.read_head(), self.architecture
-        if arithmetic == 1:
-            raise unsupported("its head needs version 2 of the exact pass")
-        with self._open_tensors(head.layout.shapes(sizes.width, len(head.classes))) as tensors:
-            encoder = open_model(Encoder, sizes, tensors, arithmetic)
-            return SequenceClassifier(encoder, head.layout, tensors)
-
-    def _open_tensors(
-        self, head: Mapping[str, tuple[int, ...]] | None = None
-    ) -> AbstractContextManager[Tensors]:
-        size = sum(path.stat().st_size for path in self.weights)
-        if size > os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"):
-            raise Unavailable(
-                "memory_exhausted", f"the weights need {size / 1e9:.1f} GB of memory, or more"
-            )
-        return open_tensors(self.weights, self.sizes, head)
+PARAMETER_BYTES_MAX: Final = 8
+"""In the files: as float32, and twice, as a tied matrix may be stored."""
+HEAD_BYTES_MAX: Final = 64 << 20
+"""What the files may have beyond that, for a head and for buffers."""
 
 
 class _ForTexts:
@@ -237,25 +77,32 @@ def open_pretrained(
     name: str | Path,
     *,
     renew: bool = False,
-    on_progress: Callable[[str, float], None] = lambda *_: None,
+    on_progress: OnStep = quietly,
     parameters_max: int | None = None,
     check: CheckModel | None = None,
 ) -> Pretrained:
-    """The model in this folder, or else the one with this name on Hugging Face.
+    """The model in this folder or GGUF file, or else the one with this name on Hugging Face.
 
-    name: for the hub, OWNER/NAME or OWNER/NAME@REVISION. It is downloaded once.
-    renew: get its newest commit, and mend files of the cache that are damaged.
+    name: for the hub, OWNER/NAME[:TYPE][@REVISION], where TYPE chooses a GGUF file.
+    renew: get its newest commit, hash all files anew, and mend those of the cache that are damaged.
     on_progress: gets the name of a step, and which share of it is done.
     parameters_max: a larger model is refused before its download.
     check: it is called before the weights are downloaded, and again with the whole model.
 
     Raises Invalid: `unknown_pretrained`, `pretrained_unsupported`, `pretrained_malformed`;
-    Unavailable(`hub_unavailable`); OSError.
+    Unavailable: `hub_unavailable`, `memory_exhausted`, `disk_full`; OSError.
     """
-    folder = Path(name)
-    if name and os.path.isdir(folder):
-        fetch: FindFile = partial(_existing, folder)
-        pretrained = _add_weights(_read(folder, fetch, parameters_max), fetch, on_progress)
+    folder, hasher = Path(name), FileHasher(on_progress, renew)
+    if is_gguf_name(name):
+        from compute.pretrained.gguf.opening import open_gguf
+
+        pretrained = open_gguf(name, hasher, parameters_max, check or (lambda _: None))
+    elif name and os.path.isdir(folder):
+        fetch: FindFile = partial(existing_file, folder)
+        with _pointing_to_gguf(partial(_suggest_files, folder)):
+            outline = _read(folder, fetch, parameters_max)
+            files = _name_weights(outline, fetch, is_whole=fetch(_WEIGHTS) is not None)
+        pretrained = _add_weights(outline, files, fetch, hasher)
     elif os.path.isfile(folder):
         raise Invalid("unknown_pretrained", FILE_UNSUPPORTED)
     elif isinstance(name, Path):
@@ -266,32 +113,51 @@ def open_pretrained(
         # Imported here: a folder needs no client of the hub.
         from compute.pretrained.hub import HubSnapshot
 
-        snapshot = HubSnapshot(name, renew, on_progress)
-        outline = replace(
-            _read(snapshot.folder, snapshot.fetch, parameters_max),
-            commit=snapshot.commit,
-            repository=snapshot.repository if "/" in snapshot.repository else "",
-            hub_name=snapshot.repository,
-        )
-        if check is not None and (names := _peek_names(snapshot)):
-            check(replace(outline, tensors=tuple(names)))
-        pretrained = _add_weights(outline, snapshot.fetch, on_progress)
-        snapshot.remember(pretrained.hashes)
+        snapshot = HubSnapshot(name, hasher)
+        with _pointing_to_gguf(partial(_suggest_types, snapshot)):
+            pretrained = _download(snapshot, hasher, parameters_max, check)
     if check is not None:
         check(pretrained)
+    return pretrained
+
+
+def _download(
+    snapshot: "HubSnapshot",
+    hasher: FileHasher,
+    parameters_max: int | None,
+    check: CheckModel | None,
+) -> Pretrained:
+    """Open a model of the hub. What the cache lacks of its weights comes after all checks."""
+    outline = replace(
+        _read(snapshot.folder, snapshot.fetch, parameters_max),
+        commit=snapshot.commit,
+        repository=snapshot.repository if "/" in snapshot.repository else "",
+        hub_name=snapshot.repository,
+    )
+    if check is not None and (names := _peek_names(snapshot)):
+        check(replace(outline, tensors=tuple(names)))
+    files = _name_weights(outline, snapshot.fetch, is_whole=snapshot.size(_WEIGHTS) is not None)
+    if not all((snapshot.folder / file).is_file() for file in files):
+        size = sum(snapshot.size(file) or 0 for file in files)
+        if parameters_max and size > PARAMETER_BYTES_MAX * parameters_max + HEAD_BYTES_MAX:
+            raise unsupported(f"its {describe_size(size)} exceed {parameters_max:,} parameters")
+        check_memory(size)
+        snapshot.check_disk(files)
+    pretrained = _add_weights(outline, files, snapshot.fetch, hasher)
+    snapshot.remember(pretrained.hashes)
     return pretrained
 
 
 def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrained:
     """All but the weights, so that a model is refused before its long download."""
     if (config := fetch("config.json")) is None:
-        raise malformed("there is no config.json, so this is no model of transformers")
+        why = "there is no config.json, so this is no model of transformers"
+        raise _without("config.json", malformed(why))
     settings, files = read_settings(config), {config.name: config}
     lacking: Any = _ForTexts()
     with suggesting(nearest_to(settings)):
         architecture = read_config(config)
-    if parameters_max is not None and architecture.parameters > parameters_max:
-        raise unsupported(f"it has more than {parameters_max:,} parameters")
+    check_parameters(architecture.parameters, parameters_max)
     with suggesting(nearest_to(settings)):
         if isinstance(architecture, ImageArchitecture):
             if (preprocessor := fetch(PREPROCESSOR)) is None:
@@ -330,14 +196,19 @@ def _fetch_added(
 
 
 def _add_weights(
-    outline: Pretrained, fetch: FindFile, report: Callable[[str, float], None]
+    outline: Pretrained, names: list[str], fetch: FindFile, hasher: FileHasher
 ) -> Pretrained:
-    with suggesting(nearest_to(outline.settings("config.json"))):
-        files = _fetch_weights(fetch)
-    hashes = {**outline.hashes, **_hash_files(files, report)}
-    pretrained = replace(outline, hashes=dict(sorted(hashes.items())))
-    with open_tensors(pretrained.weights, pretrained.sizes):
-        return replace(pretrained, tensors=tuple(tensor_names(pretrained.weights)))
+    files = {}
+    for name in names:
+        if (path := fetch(name)) is None:
+            raise malformed(f"{name} is missing")
+        files[name] = path
+    weights = [path for name, path in files.items() if name != _INDEX]
+    with unchanged(weights):
+        find_tensors(weights, outline.sizes)
+        hashes = {**outline.hashes, **{name: hasher.hash(path) for name, path in files.items()}}
+        tensors = tuple(tensor_names(weights))
+    return replace(outline, hashes=dict(sorted(hashes.items())), tensors=tensors)
 
 
 def _peek_names(snapshot: "HubSnapshot") -> list[str]:
@@ -359,12 +230,10 @@ def _peek_names(snapshot: "HubSnapshot") -> list[str]:
     return sorted(tensors.keys() - {"__metadata__"}) if isinstance(tensors, dict) else []
 
 
-def _hash_files(
-    files: Mapping[str, Path], report: Callable[[str, float], None] = lambda *_: None
-) -> dict[str, str]:
+def _hash_files(files: Mapping[str, Path]) -> dict[str, str]:
+    """Hash the files of settings, which are read whole at each start anyway."""
     hashes = {}
-    for done, name in enumerate(sorted(files)):
-        report("checking the files", done / len(files))
+    for name in sorted(files):
         with files[name].open("rb") as file:
             hashes[name] = hashlib.file_digest(file, "sha256").hexdigest()
     return hashes
@@ -381,29 +250,45 @@ def _fetch_tokenizer(fetch: FindFile, config: Mapping[str, Any]) -> dict[str, Pa
 
 
 def _lacking(name: str, writer: str) -> Invalid:
-    return unsupported(f"it has no {name}; `{writer}.save_pretrained` writes one")
+    return _without(name, unsupported(f"it has no {name}; `{writer}.save_pretrained` writes one"))
 
 
-def _fetch_weights(fetch: FindFile) -> dict[str, Path]:
-    if whole := fetch(_WEIGHTS):
-        return {_WEIGHTS: whole}
+def _name_weights(outline: Pretrained, fetch: FindFile, is_whole: bool) -> list[str]:
+    """Name the one file of the weights, or else their index and its shards."""
+    if is_whole:
+        return [_WEIGHTS]
     if (index := fetch(_INDEX)) is None:
-        raise unsupported(f"it has no {_WEIGHTS}; other formats can run code, and are not read")
+        why = f"it has no {_WEIGHTS}; other formats can run code, and are not read"
+        with suggesting(nearest_to(outline.settings("config.json"))):
+            raise _without(_WEIGHTS, unsupported(why))
     places = read_settings(index).get("weight_map")
     names = set(map(str, places.values())) if isinstance(places, dict) else set()
-    if not 0 < len(names) <= SHARDS_MAX or not all(map(_SHARD.fullmatch, names)):
+    if not 0 < len(names) <= SHARDS_MAX or not all(map(SHARD.fullmatch, names)):
         raise malformed(f"{_INDEX} must name 1 to {SHARDS_MAX} safetensors files beside it")
-    files = {_INDEX: index}
-    for name in sorted(names):
-        if (shard := fetch(name)) is None:
-            raise malformed(f"{name} is missing")
-        files[name] = shard
-    return files
+    return [_INDEX, *sorted(names)]
 
 
-def _existing(folder: Path, file: str) -> Path | None:
-    """Raises Invalid(`pretrained_malformed`)."""
-    path = folder / file
-    if os.path.lexists(path) and not path.is_file():
-        raise malformed(f"{path.name} is a link to nothing, or no file; copy a model with `cp -rL`")
-    return path if path.is_file() else None
+def _suggest_files(folder: Path) -> str:
+    files = ", ".join(map(shown, first_files(os.listdir(folder))[:NAMES_SHOWN]))
+    return files and f"name one of the GGUF files in this folder: {files}"
+
+
+def _suggest_types(snapshot: "HubSnapshot") -> str:
+    kinds = describe_types(snapshot.list_files())
+    return kinds and f"name one of its GGUF files as {snapshot.repository}:TYPE, with {kinds}"
+
+
+@contextmanager
+def _pointing_to_gguf(suggest: Callable[[], str]) -> Iterator[None]:
+    """If a file of transformers is missing where GGUF files lie, say how to name those."""
+    try:
+        yield
+    except Invalid as fault:
+        with suppress(Invalid, Unavailable, OSError):
+            if (missing := fault.details.get("missing")) and (advice := suggest()):
+                fault.message = f"this model has no {missing}; {advice}"
+        raise
+
+
+def _without(file: str, fault: Invalid) -> Invalid:
+    return Invalid(fault.code, fault.message, missing=file)

@@ -5,18 +5,19 @@ token and the connection, and this module fills the cache in its documented layo
 """
 
 import hashlib
+import json
 import logging
 import os
 import re
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from email.utils import parsedate_to_datetime
-from functools import cache
+from functools import cache, cached_property
 from http import HTTPStatus
 from io import BytesIO
 from pathlib import Path
-from typing import Any, BinaryIO, Final
+from typing import Any, BinaryIO, Final, TypeVar
 from urllib.parse import quote
 
 import httpx2
@@ -27,18 +28,20 @@ from huggingface_hub.utils import build_hf_headers, parse_ratelimit_headers  # t
 from huggingface_hub.utils._http import hf_request_event_hook
 
 from compute.pretrained.config import malformed
+from compute.pretrained.hashes import FileHasher
+from compute.pretrained.room import check_disk
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.progress import LongStep
 from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.types.pretrained import HUB_PART
 
-DownloadReport = Callable[[str, float], None]
-"""Gets the name of a step, and which share of it is done."""
+_T = TypeVar("_T")
 TRIES_MAX: Final = 3
 """Of requests in a row that bring no byte."""
 LARGE_BYTES: Final = 10**6
 """From this size on, a download is announced."""
+LISTING_BYTES_MAX: Final = 16 << 20
 PAUSE_S: Final = 0.5
 WAIT_S_MAX: Final = 300
 """If a busy hub asks for a longer wait, the download ends."""
@@ -51,6 +54,8 @@ _NAME: Final = re.compile(
 _MOVED: Final = re.compile(
     rf"/(?:api/resolve-cache/models/({_OWNED})|({_OWNED})/resolve)/", re.ASCII
 )
+_FILE: Final = re.compile(r"(?:\w[ -.0-~]{0,199}/){0,8}\w[ -.0-~]{0,249}", re.ASCII)
+"""A name from a listing that is printable, and stays within the snapshot."""
 _COMMIT: Final = re.compile(r"[0-9a-f]{40}")
 _ETAG: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 """Git's hash of a small file, or the SHA-256 of a large one."""
@@ -74,46 +79,82 @@ class HubSnapshot:
     Its methods raise Invalid(`unknown_pretrained`), Unavailable(`hub_unavailable`), and OSError.
     """
 
-    def __init__(self, name: str, is_renewed: bool, report: DownloadReport) -> None:
+    def __init__(self, name: str, hasher: FileHasher) -> None:
         """name: OWNER/NAME or an old name without an owner, perhaps with @REVISION.
 
-        is_renewed: ask for the newest commit, and check the files of the cache against it.
+        If the hasher is renewed, ask for the newest commit, and check the cache against it.
         """
         if not (named := _NAME.fullmatch(name)):
             raise Invalid(
                 "unknown_pretrained",
-                "there is no such folder, and a model of Hugging Face is named OWNER/NAME",
+                "there is no such folder, and a model of Hugging Face is named OWNER/NAME[:TYPE]",
             )
         self.repository, self._revision = named[1], named[2] or "main"
-        self._is_renewed = is_renewed and not constants.is_offline_mode()
-        self._report = report
+        self._is_renewed = hasher.is_renewed and not constants.is_offline_mode()
+        self._hasher, self._report = hasher, hasher.report
+        self._offers: dict[str, tuple[str, int] | None] = {}
+        self._listing: bytes | None = None
         self._absent: list[Path] = []
         if "/" not in self.repository:
             self.repository = self._with_owner()
         self._cache = _cache_of(self.repository)
         self._reference = self._cache / "refs" / self._revision
-        self.commit = self._cached_commit() or self._newest_commit()
-        self.folder = self._cache / "snapshots" / self.commit
+
+    @cached_property
+    def commit(self) -> str:
+        return self._cached_commit() or self._newest_commit()
+
+    @property
+    def folder(self) -> Path:
+        return self._cache / "snapshots" / self.commit
+
+    def list_files(self, is_enough: Callable[[list[str]], bool] = bool) -> list[str]:
+        """Name all files. It also finds the commit, for which it needs no config.json.
+
+        is_enough: whether what other programs have left in the cache will do without the hub.
+        """
+        commit = self._cached_commit()
+        if commit:
+            with suppress(OSError, Unavailable):
+                return _parse_listing((self._cache / ".aios_files" / commit).read_bytes())[1]
+        try:
+            self.commit, files = _parse_listing(
+                listing := self._get_listing(commit or self._revision)
+            )
+            self._listing = listing
+        except Unavailable:
+            cached = self.folder.rglob("*") if commit else ()
+            if not is_enough(files := [str(path.relative_to(self.folder)) for path in cached]):
+                raise
+        return files
+
+    def size(self, file: str) -> int | None:
+        """Tell the bytes of a file without its download. None if the commit has no such file."""
+        if offer := self._offer(file):
+            return offer[1]
+        path = self.folder / file
+        return path.stat().st_size if path.is_file() else None
+
+    def check_disk(self, files: Iterable[str]) -> None:
+        """Raises Unavailable(`disk_full`) unless the rest of these files fits into the cache."""
+        blobs, needed = self._cache / "blobs", 0
+        for etag, size in filter(None, map(self._offer, files)):
+            present = filter(Path.is_file, (blobs / etag, blobs / f"{etag}.incomplete"))
+            needed += max(0, size - sum(path.stat().st_size for path in present))
+        check_disk(blobs, needed)
 
     def fetch(self, file: str) -> Path | None:
         """None if the commit has no such file."""
-        # Not the library's `.no_exist`: a wrong answer of a mirror would mislead it for ever.
-        path, absent = self.folder / file, self._cache / ".aios_absent" / self.commit / file
-        if not self._is_renewed and (path.is_file() or absent.exists()):
+        path = self.folder / file
+        if (offer := self._offer(file)) is None:
             return path if path.is_file() else None
-        found = self._ask(self.commit, file)
-        if found is None:
-            self._absent.append(absent)
-            return path if path.is_file() else None
-        etag, size = found.etag or "", found.size
-        if not _ETAG.fullmatch(etag) or size is None:
-            raise _unavailable(f"it names no hash or no size of {file}")
-        if not _has_hash(path, etag):
+        etag, size = offer
+        if not self._has_hash(path, etag, file):
             blob = self._cache / "blobs" / etag
             with self._open_draft(etag, file) as draft:
-                if not _has_hash(blob, etag):
+                if not self._has_hash(blob, etag, file):
                     self._download(file, draft, size)
-                    _keep(Path(draft.name), blob, file)
+                    self._keep(Path(draft.name), blob, file)
                 path.parent.mkdir(parents=True, exist_ok=True)
                 link = self._cache / "blobs" / f"{etag}.link"
                 link.unlink(missing_ok=True)
@@ -121,19 +162,21 @@ class HubSnapshot:
                 link.replace(path)
         return path
 
+    def beginning(self, file: str) -> Callable[[int], bytes]:
+        """Give a function that reads the first so many bytes of a file, and asks for each once."""
+        received = BytesIO()
+
+        def read(size: int) -> bytes:
+            self._download(file, received, size, is_header=True)
+            return received.getvalue()[:size]
+
+        return read
+
     def peek(self, file: str, size: int) -> bytes | None:
         """The first bytes of a file, which are not kept. None if the commit has no such file."""
-        if self._ask(self.commit, file) is None:
+        if (whole := self.size(file)) is None:
             return None
-        beginning = BytesIO()
-        # If the fault lasts, the download meets it again, and explains it.
-        with suppress(httpx2.HTTPError), self._stream(file, f"0-{size - 1}") as response:
-            response.raise_for_status()
-            for chunk in response.iter_bytes():
-                beginning.write(chunk)
-                if beginning.tell() >= size:
-                    break
-        return beginning.getvalue()[:size]
+        return self.beginning(file)(min(size, whole))
 
     def remember(self, hashes: Mapping[str, str]) -> None:
         """From now on the revision means this commit, if its files are undamaged.
@@ -143,14 +186,49 @@ class HubSnapshot:
         for file, digest in hashes.items():
             path = self.folder / file
             etag = path.readlink().name if path.is_symlink() else ""
-            if _ETAG.fullmatch(etag) and etag != digest and not _has_hash(path, etag):
+            if _ETAG.fullmatch(etag) and etag != digest and not self._has_hash(path, etag, file):
                 raise malformed(f"{file} is damaged in the cache; `aios model pull` mends it")
         for marker in self._absent:
             marker.parent.mkdir(parents=True, exist_ok=True)
             marker.touch()
+        if self._listing is not None:
+            with suppress(OSError):  # A cache that is only readable still serves.
+                (self._cache / ".aios_files").mkdir(exist_ok=True)
+                replace_file(self._cache / ".aios_files" / self.commit, self._listing, 0o666)
         if self._revision != self.commit and self._referenced() != self.commit:
             self._reference.parent.mkdir(parents=True, exist_ok=True)
             replace_file(self._reference, self.commit.encode(), 0o666)
+
+    def _offer(self, file: str) -> tuple[str, int] | None:
+        """Ask for the hash and the size of a file. None if it is absent, or the cache has it."""
+        # Not the library's `.no_exist`: a wrong answer of a mirror would mislead it for ever.
+        absent = self._cache / ".aios_absent" / self.commit / file
+        if not self._is_renewed and ((self.folder / file).is_file() or absent.exists()):
+            return None
+        if file not in self._offers:
+            if (found := self._ask(self.commit, file)) is None:
+                self._absent.append(absent)
+                self._offers[file] = None
+            elif not _ETAG.fullmatch(etag := found.etag or "") or found.size is None:
+                raise _unavailable(f"it names no hash or no size of {file}")
+            else:
+                self._offers[file] = etag, found.size
+        return self._offers[file]
+
+    def _get_listing(self, revision: str) -> bytes:
+        def get() -> bytes:
+            place, body = f"{self.repository}/revision/{quote(revision, safe='')}", bytearray()
+            with _stream(f"{constants.ENDPOINT}/api/models/{place}") as response:
+                response.raise_for_status()
+                for chunk in response.iter_bytes():
+                    body += chunk
+                    if len(body) > LISTING_BYTES_MAX:
+                        raise _unavailable("its list of files is too long")
+            return bytes(body)
+
+        if (listing := self._request(get)) is None:
+            raise self._unknown()
+        return listing
 
     def _with_owner(self) -> str:
         """A task must name the owner. The hub tells it by a redirection; a mirror may not."""
@@ -179,26 +257,27 @@ class HubSnapshot:
     def _newest_commit(self) -> str:
         found = self._ask(self._revision, "config.json")
         if found is None:
-            raise self._unknown()
+            raise self._unknown(missing="config.json")
         if not _COMMIT.fullmatch(found.commit_hash or ""):
             raise _unavailable("it names no commit")
         return str(found.commit_hash)
 
-    def _ask(
-        self, revision: str, file: str, tries: int = 1
-    ) -> huggingface_hub.HfFileMetadata | None:
+    def _ask(self, revision: str, file: str) -> huggingface_hub.HfFileMetadata | None:
+        url, timeout_s = self._url(revision, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
+        return self._request(lambda: huggingface_hub.get_hf_file_metadata(url, timeout=timeout_s))
+
+    def _request(self, send: Callable[[], _T], tries: int = 1) -> _T | None:
+        """Ask until the hub is not busy. None if it has no such thing."""
         _check_proxy()
         try:
-            return huggingface_hub.get_hf_file_metadata(
-                self._url(revision, file), timeout=constants.HF_HUB_DOWNLOAD_TIMEOUT
-            )
-        except HfHubHTTPError as fault:
+            return send()
+        except (HfHubHTTPError, httpx2.HTTPStatusError) as fault:
             response = fault.response
             has_cause = response.headers.get("X-Error-Code") in _CAUSES
             if response.status_code == HTTPStatus.NOT_FOUND and not has_cause:
                 return None
             self._wait_after(response, tries)
-            return self._ask(revision, file, tries + 1)
+            return self._request(send, tries + 1)
         except OfflineModeIsEnabled:
             raise _unavailable(
                 f"HF_HUB_OFFLINE is set, and {self.repository} is no folder, and not whole in "
@@ -226,14 +305,15 @@ class HubSnapshot:
                 yield draft
             path.unlink(missing_ok=True)
 
-    def _download(self, file: str, draft: BinaryIO, size: int) -> None:
+    def _download(self, file: str, draft: BinaryIO, size: int, is_header: bool = False) -> None:
         tries, why = 0, "it sent too little"
         while (start := draft.tell()) < size:
             if tries == TRIES_MAX:
-                raise _unavailable(f"{why}; the next try goes on from byte {start} of {file}")
+                kept = "" if is_header else f"; the next try goes on from byte {start} of {file}"
+                raise _unavailable(why + kept)
             time.sleep(PAUSE_S * tries)
             try:
-                self._receive(file, draft, size)
+                self._receive(file, draft, size, is_header)
             except httpx2.HTTPStatusError as fault:
                 self._wait_after(fault.response, tries + 1)
             except httpx2.HTTPError as fault:
@@ -241,13 +321,15 @@ class HubSnapshot:
             tries = 0 if draft.tell() > start else tries + 1
         draft.flush()
 
-    def _receive(self, file: str, draft: BinaryIO, size: int) -> None:
-        step = f"downloading {file}"
-        if size >= LARGE_BYTES:
+    def _receive(self, file: str, draft: BinaryIO, size: int, is_header: bool) -> None:
+        step, span = f"downloading {file}", f"{draft.tell()}-" if draft.tell() else ""
+        if is_header:
+            step, span = f"reading the header of {file}", f"{draft.tell()}-{size - 1}"
+        elif size >= LARGE_BYTES:
             step = LongStep(f"{step} of {self.repository} ({size / 10**6:,.0f} MB)")
             log.info("%s", step)
         self._report(step, draft.tell() / size)
-        with self._stream(file, f"{draft.tell()}-" if draft.tell() else "") as response:
+        with _stream(self._url(self.commit, file), span) as response:
             response.raise_for_status()
             # A server that ignores the range sends the beginning again.
             at = draft.tell() if response.status_code == HTTPStatus.PARTIAL_CONTENT else 0
@@ -258,13 +340,20 @@ class HubSnapshot:
                 if at >= size:
                     break
 
-    def _stream(self, file: str, span: str) -> AbstractContextManager[httpx2.Response]:
-        """The client leaves the token out when it follows a redirection to another host."""
-        headers = build_hf_headers(headers={"Accept-Encoding": "identity"})
-        if span:
-            headers["Range"] = f"bytes={span}"
-        url, timeout_s = self._url(self.commit, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
-        return huggingface_hub.get_session().stream("GET", url, headers=headers, timeout=timeout_s)
+    def _keep(self, draft: Path, blob: Path, file: str) -> None:
+        if not self._has_hash(draft, blob.name, file):
+            draft.unlink()
+            raise _unavailable(f"{file} arrived with a wrong hash, and was deleted")
+        self._hasher.move(draft, blob)
+
+    def _has_hash(self, path: Path, etag: str, file: str) -> bool:
+        if not path.is_file():
+            return False
+        if not _COMMIT.fullmatch(etag):
+            return self._hasher.hash(path, file) == etag
+        digest = hashlib.sha1(b"blob %d\0" % path.stat().st_size)
+        with path.open("rb") as content:
+            return hashlib.file_digest(content, lambda: digest).hexdigest() == etag
 
     def _url(self, revision: str, file: str) -> str:
         place = f"{quote(revision, safe='')}/{quote(file)}"
@@ -281,13 +370,15 @@ class HubSnapshot:
         self._report("waiting for Hugging Face, which is busy", 0)
         time.sleep(wait_s + PAUSE_S * tries)
 
-    def _unknown(self, cause: str = "") -> Invalid:
+    def _unknown(self, cause: str = "", **details: str) -> Invalid:
         why = _CAUSES.get(cause) or (
-            "shows no config.json under this name and revision; a private model needs your token "
-            "in HF_TOKEN"
+            f"shows no {details.get('missing', 'model')} under this name and revision; a private "
+            "model needs your token in HF_TOKEN"
         )
         return Invalid(
-            "unknown_pretrained", f"there is no folder {self.repository}, and Hugging Face {why}"
+            "unknown_pretrained",
+            f"there is no folder {self.repository}, and Hugging Face {why}",
+            **details,
         )
 
 
@@ -342,20 +433,23 @@ def _trust_own_authorities() -> None:
     )
 
 
-def _keep(draft: Path, blob: Path, file: str) -> None:
-    if not _has_hash(draft, blob.name):
-        draft.unlink()
-        raise _unavailable(f"{file} arrived with a wrong hash, and was deleted")
-    draft.replace(blob)
+def _stream(url: str, span: str = "") -> AbstractContextManager[httpx2.Response]:
+    """The client leaves the token out when it follows a redirection to another host."""
+    headers = build_hf_headers(headers={"Accept-Encoding": "identity"})
+    if span:
+        headers["Range"] = f"bytes={span}"
+    timeout_s = constants.HF_HUB_DOWNLOAD_TIMEOUT
+    return huggingface_hub.get_session().stream("GET", url, headers=headers, timeout=timeout_s)
 
 
-def _has_hash(path: Path, etag: str) -> bool:
-    if not path.is_file():
-        return False
-    header = b"blob %d\0" % path.stat().st_size
-    digest = hashlib.sha1(header) if _COMMIT.fullmatch(etag) else hashlib.sha256()
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, lambda: digest).hexdigest() == etag
+def _parse_listing(listing: bytes) -> tuple[str, list[str]]:
+    """Read the commit and the files from the hub's description of a model."""
+    with suppress(ValueError, LookupError, TypeError, RecursionError):
+        model = json.loads(listing)
+        files = (sibling["rfilename"] for sibling in model["siblings"])
+        if _COMMIT.fullmatch(model["sha"]):
+            return model["sha"], list(filter(_FILE.fullmatch, files))
+    raise _unavailable("it names no commit, or no files")
 
 
 def _unavailable(why: str) -> Unavailable:

@@ -7,7 +7,7 @@ from typing import Final
 
 from compute.pretrained.alternatives import FOR_SKILL, nearest_to, suggesting
 from compute.pretrained.embedding import check_cross_encoder, embedding_rule
-from compute.pretrained.files import Pretrained
+from compute.pretrained.model import Pretrained
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import EmbeddingRule
@@ -38,6 +38,8 @@ def check_use(
         check_chats(pretrained)
     with suggesting(FOR_SKILL[skill] if skill else nearest_to(pretrained.settings("config.json"))):
         skill = skill or pretrained.skill
+        if skill not in (Skill.CHAT, Skill.COMPLETE):
+            _refuse_gguf(pretrained, skill.name.lower())
         if skill is Skill.EMBED:
             embedding_rule(pretrained, stated=stated)
         elif skill is not pretrained.skill:
@@ -64,12 +66,24 @@ def check_decoder(pretrained: Pretrained) -> None:
 def check_encoder(pretrained: Pretrained) -> None:
     """Of texts. Raises Invalid(`pretrained_misfit`)."""
     with suggesting(FOR_SKILL[Skill.EMBED]):
+        _refuse_gguf(pretrained, "embed")
         if pretrained.architecture.is_decoder:
             raise Invalid("pretrained_misfit", "this model is no encoder")
 
 
-def check_takes_texts(pretrained: Pretrained) -> None:
+def check_trainable(pretrained: Pretrained) -> None:
+    """Check that it can be the base of a training. Raises Invalid(`pretrained_misfit`)."""
+    _refuse_gguf(pretrained, "be fine-tuned; use the safetensors model from which it was made")
+
+
+def check_learns_texts(pretrained: Pretrained) -> None:
     """Raises Invalid(`pretrained_misfit`)."""
+    check_trainable(pretrained)
     with suggesting(FOR_SKILL[Skill.EMBED]):
         if pretrained.takes_images:
             raise Invalid("pretrained_misfit", "this model takes images, not texts")
+
+
+def _refuse_gguf(pretrained: Pretrained, use: str) -> None:
+    if not pretrained.takes_images and pretrained.architecture.is_gguf:
+        raise Invalid("pretrained_misfit", f"a GGUF file only writes text, and cannot {use}")

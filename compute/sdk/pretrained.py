@@ -1,5 +1,6 @@
 """Pretrained models, calculated so that every machine gets the same bits."""
 
+import os
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.api import (
     ChatMessage,
     CheckModel,
+    OnStep,
     Pretrained,
     check_decoder,
     check_encoder,
@@ -26,6 +28,7 @@ from compute.pretrained.api import (
     find_base,
     open_base,
     open_pretrained,
+    quietly,
 )
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.documents import FileMalformed, parse_json
@@ -115,25 +118,34 @@ class Assistant:
     """A decoder with a chat template, such as SmolLM2. Use it from one thread at a time."""
 
     def __init__(
-        self, model: "Pretrained | TrainedModel | str | Path", *, arithmetic: int = VERSION
+        self,
+        model: "Pretrained | TrainedModel | str | Path",
+        *,
+        arithmetic: int | None = None,
+        on_progress: OnStep = quietly,
     ) -> None:
         """model: also a fine-tuning, or its model folder.
-        arithmetic: as for an `Embedder`. A fine-tuning follows its recipe instead.
+        arithmetic: as for an `Embedder`, by default the model's newest. A fine-tuning follows its
+        recipe instead. on_progress: as for `open_pretrained`, and also while it loads.
 
         Raises as `open_pretrained`, `Pretrained.load`, `load_model` and `find_base`.
         """
         tuned = None if isinstance(model, Pretrained) else _tuning_in(model)
         if tuned is None:
-            self.pretrained = _opened(cast(Pretrained | str | Path, model), check_decoder)
-            self._decoder, self._id = self.pretrained.load(Decoder, arithmetic), self.pretrained.id
+            self.pretrained = _opened(
+                cast(Pretrained | str | Path, model), check_decoder, on_progress
+            )
+            arithmetic = self.pretrained.arithmetic if arithmetic is None else arithmetic
+            self._decoder = self.pretrained.load(Decoder, arithmetic, on_progress)
+            self._id = self.pretrained.id
             _warn_of_head(self.pretrained)
         elif (recipe := tuned.family.recipe_of(LoraRecipe)) is None or not recipe.is_chat:
             raise Invalid("pretrained_misfit", "this model cannot chat; use `aios model predict`")
         else:
-            self.pretrained = find_base(recipe.base)
+            self.pretrained = find_base(recipe.base, on_progress=on_progress)
             recipe.check_fit(self.pretrained.architecture)
             arithmetic, factors = recipe.arithmetic, recipe.factors(tuned.parameters)
-            self._decoder = self.pretrained.load(Decoder, arithmetic).adapted(factors)
+            self._decoder = self.pretrained.load(Decoder, arithmetic, on_progress).adapted(factors)
             blobs = (*tuned.family.documents, write_parameters(tuned.parameters))
             self._id = sha256(b"".join(map(cid_of, blobs))).hexdigest()
         self._arithmetic, self._cache = arithmetic, KeyValueCache()
@@ -178,7 +190,7 @@ class Assistant:
         The first answer of another version, or of the former id, loads the model a second time.
         Raises as `answer`, for the messages.
         """
-        versions = self.pretrained.oldest_arithmetic, VERSION
+        versions = self.pretrained.oldest_arithmetic, self.pretrained.arithmetic
         former = self.pretrained.former
         base = former if answer.model == former.id else self.pretrained
         wanted = base.id, answer.arithmetic
@@ -215,7 +227,9 @@ class Assistant:
 def _tuning_in(model: "TrainedModel | str | Path") -> "TrainedModel | None":
     if not isinstance(model, str | Path):
         return model
-    # Imported here: an `Embedder` needs no Arrow.
+    if not os.path.isdir(model):
+        return None
+    # Imported here: a pretrained model needs no Arrow.
     from compute.export.api import load_model
     from compute.export.manifest import is_model_folder
 
@@ -233,8 +247,12 @@ def _check_embeds(pretrained: Pretrained) -> None:
     check_use(pretrained, Skill.EMBED)
 
 
-def _opened(model: Pretrained | str | Path, check: CheckModel) -> Pretrained:
-    return model if isinstance(model, Pretrained) else open_pretrained(model, check=check)
+def _opened(
+    model: Pretrained | str | Path, check: CheckModel, on_progress: OnStep = quietly
+) -> Pretrained:
+    if isinstance(model, Pretrained):
+        return model
+    return open_pretrained(model, on_progress=on_progress, check=check)
 
 
 def export_merged(model: "TrainedModel", out: Path, warn: Callable[[str], None]) -> None:

@@ -11,7 +11,7 @@ from compute.features.cells import tidy
 from compute.features.document import ChatLayout, FeaturesDocument
 from compute.planning.api import TaskWishes
 from compute.planning.planner import TableForm
-from compute.pretrained.api import open_base
+from compute.pretrained.api import check_trainable, open_base
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
@@ -28,7 +28,7 @@ def wished_chats(label: str, wishes: TaskWishes) -> ChatColumns | None:
         return None
     prompt = None if column_key(wishes.text or label) == column_key(label) else wishes.text
     chats = ChatColumns(label, prompt, is_verbatim=not wishes.is_legacy)
-    return chats if open_base(wishes.base).architecture.is_decoder else None
+    return chats if open_base(wishes.base, check=check_trainable).architecture.is_decoder else None
 
 
 def chat_form(label: str, wishes: TaskWishes, start: FeaturesDocument | None) -> TableForm | None:

@@ -23,7 +23,6 @@ from compute.pretrained.api import (
     PREPROCESSOR,
     Pretrained,
     find_base,
-    open_tensors,
     read_settings,
     write_config,
 )
@@ -84,7 +83,7 @@ def _merge_texts(
     """It copies the files of the tokenizer."""
     sizes = pretrained.architecture
     recipe.check_fit(sizes)
-    with open_tensors(pretrained.weights, sizes) as read:
+    with pretrained.open_tensors() as read:
         tensors = {name: read(name) for name in sizes.shapes()}
     for name, (a, b) in recipe.factors(model.parameters).items():
         key = f"{name}.weight"

@@ -65,7 +65,7 @@ from compute.planning.planner import (
     describe_title,
 )
 from compute.planning.split import spread_over
-from compute.pretrained.api import Pretrained, find_base, open_base, read_settings
+from compute.pretrained.api import Pretrained, check_trainable, find_base, open_base, read_settings
 from compute.privacy.consent import PASSES_MAX, STEPS_MIN
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, require
@@ -107,8 +107,8 @@ def fit_tokens(
     sample: pa.Table, label: str, wishes: TaskWishes, choices: FitChoices
 ) -> FittedFeatures:
     """Raises Invalid: `wish_malformed`, and as `open_base`, `choose_label` and `transform`."""
-    pretrained, columns = open_base(require(wishes.base, "it has a base")), TableColumns(sample)
-    sizes = pretrained.architecture
+    pretrained = open_base(require(wishes.base, "it has a base"), check=check_trainable)
+    sizes, columns = pretrained.architecture, TableColumns(sample)
     summary, missing = summarize(sample, choices), choices.all_missing
     target: FeatureLabel
     if chats := wished_chats(label, wishes):
@@ -149,6 +149,7 @@ def make_lora(features: FeaturesDocument, _: Sequence[int], wishes: TaskWishes) 
     """
     feature = require(tokens_of(features), "these features have tokens")
     pretrained = find_base(feature.base)
+    check_trainable(pretrained)
     sizes, (outputs, objective) = pretrained.architecture, outputs_of(features)
     usual_layers, usual_rank = DECODER_LORA if sizes.is_decoder else ENCODER_LORA
     layers = wishes.layers_for(feature.is_chat)
@@ -358,7 +359,7 @@ def _read_settings(values: dict[str, Any], folder: Path) -> TaskWishes:
     """The features name the base, so `model` has only what LoRA adds."""
     table = {key: value for key, value in values["model"].items() if key != "kind"}
     if "base_folder" in table:
-        open_base(str(folder / str(table.pop("base_folder"))))
+        open_base(str(folder / str(table.pop("base_folder"))), check=check_trainable)
     if not table.keys() <= {"lora_layers", "lora_rank"} or values.keys() & {"base", "base_file"}:
         why = "has no base or base_file, and [model] takes base_folder, lora_layers and lora_rank"
         raise Invalid("task_malformed", f"a task whose features name a pretrained model {why}")

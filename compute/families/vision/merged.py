@@ -6,7 +6,7 @@ import numpy as np
 
 from compute.exact.transformer.image_architecture import POSITIONS, ImageArchitecture
 from compute.exact.transformer.image_encoder import resize_positions
-from compute.pretrained.api import Pretrained, open_tensors
+from compute.pretrained.api import Pretrained
 
 _BILINEAR: Final = 2
 """Pillow's number for the filter that `compute.exact.pixels` follows."""
@@ -15,7 +15,7 @@ _BILINEAR: Final = 2
 def encoder_tensors(pretrained: Pretrained, side: int) -> dict[str, Any]:
     """By their names in a classifier. The positions are those of this side: ViT takes no other."""
     sizes = pretrained.image_architecture
-    with open_tensors(pretrained.weights, sizes) as read:
+    with pretrained.open_tensors() as read:
         tensors = {name: read(name) for name in sizes.shapes()}
     positions = tensors[POSITIONS][0].astype(np.float64)
     tensors[POSITIONS] = resize_positions(positions, side // sizes.patch)[np.newaxis]

@@ -16,7 +16,7 @@ from compute.exact.transformer.architecture import Architecture
 from compute.exact.transformer.encoder import POOLING_EPSILON
 from compute.exact.transformer.tensor_names import own_name
 from compute.models.lora.recipe import FACTOR_B, HEAD, LoraRecipe, frozen_factors
-from compute.pretrained.api import Pretrained, open_tensors, write_config
+from compute.pretrained.api import Pretrained, write_config
 
 _Module: Any = torch.nn.Module
 
@@ -95,7 +95,7 @@ def _build(sizes: Architecture, pretrained: Pretrained) -> Any:
     if sizes.is_decoder and not sizes.has_own_output:
         whole.lm_head.weight = whole.model.embed_tokens.weight
     names = {own_name(sizes.variant, name): name for name in sizes.shapes()}
-    with open_tensors(pretrained.weights, sizes) as read, torch.no_grad():
+    with pretrained.open_tensors() as read, torch.no_grad():
         for name, parameter in whole.named_parameters():
             # DistilBERT has no token types.
             values = read(names[name]) if name in names else np.zeros(parameter.shape)

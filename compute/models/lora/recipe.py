@@ -109,6 +109,8 @@ class LoraRecipe:
 
     def check_fit(self, architecture: Architecture) -> None:
         """Raises Invalid(`recipe_misfit`)."""
+        if architecture.is_gguf:
+            raise Invalid("recipe_misfit", "its base is a GGUF file, which cannot be fine-tuned")
         if (
             (self.is_chat, self.width) != (architecture.is_decoder, architecture.width)
             or self.length > architecture.context

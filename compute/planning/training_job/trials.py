@@ -29,7 +29,7 @@ from compute.pretrained.api import (
     HEAD_UNUSED,
     OnStep,
     Pretrained,
-    check_takes_texts,
+    check_learns_texts,
     open_base,
     quietly,
 )
@@ -61,7 +61,7 @@ def plan_training(
     """
     as_wishes(options)  # A wrong option is refused before any download.
     warnings: list[str] = []
-    check = check_takes_texts if options.label else _check_learns_chats
+    check = check_learns_texts if options.label else _check_learns_chats
     if options.base and open_base(options.base, on_step, check=check).head:
         warnings.append(HEAD_UNUSED)
     on_step("preparing the rows", 0)
@@ -87,7 +87,7 @@ def plan_training(
 
 
 def _check_learns_chats(pretrained: Pretrained) -> None:
-    check_takes_texts(pretrained)
+    check_learns_texts(pretrained)
     if not pretrained.architecture.is_decoder:
         raise wrong_wish("label", f"is needed: an encoder cannot learn chats. {FOR_CHATS}")
 

@@ -30,7 +30,8 @@ PretrainedArgument = Annotated[
     str,
     typer.Argument(
         metavar="MODEL",
-        help="A folder of transformers, or a model of Hugging Face: OWNER/NAME[@REVISION].",
+        help="A folder of transformers, a GGUF file, or a model of Hugging Face: "
+        "OWNER/NAME[:TYPE][@REVISION].",
     ),
 ]
 LINE_BYTES_MAX: Final = 1 << 20
@@ -43,7 +44,7 @@ def pull(model: PretrainedArgument) -> None:
     """Download a pretrained model, check it, and show the hashes of its files.
 
     It gets the newest commit, and mends damaged files. An interrupted download goes on where it
-    stopped. A folder is only checked.
+    stopped. A folder or file is only checked.
 
     \b
     aios model pull sentence-transformers/all-MiniLM-L6-v2
@@ -67,7 +68,8 @@ def chat(
         str,
         typer.Argument(
             metavar="MODEL",
-            help="A model folder, a folder of transformers, or OWNER/NAME of Hugging Face.",
+            help="A model folder, a folder of transformers, a GGUF file, or OWNER/NAME[:TYPE] of "
+            "Hugging Face.",
         ),
     ],
     message: Annotated[
@@ -96,9 +98,9 @@ def chat(
     \b
     aios model chat HuggingFaceTB/SmolLM2-135M-Instruct
     aios model chat assistant
+    aios model chat ./smollm2-1.7b-instruct-q4_k_m.gguf
     aios model chat ./my-model -m "Name three colours." --temperature 0.7 --seed 1 --json
     """
-    from compute.export.api import is_model_folder
     from compute.pretrained.api import check_chats
     from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
 
@@ -107,11 +109,10 @@ def chat(
         raise typer.BadParameter("the message is empty")
     if not temperature and (seed or top_p < 1):
         warn("--seed and --top-p have no effect without a --temperature")
-    tuned = ModelFlags().load(model) if is_model_folder(model) else None
+    tuned = ModelFlags().load(model) if _is_trained(model) else None
     with open_steps() as show:
         opened = tuned or open_pretrained(model, on_progress=show, check=check_chats)
-        show("loading the model", 0)
-        assistant = Assistant(opened)
+        assistant = Assistant(opened, on_progress=show)
     is_typed = message is None and sys.stdin.isatty()
     on_text = (lambda _: None) if current().is_json else say_piece
     history = [] if system is None else [{"role": "system", "content": system}]
@@ -131,11 +132,13 @@ def chat(
 
 
 def is_pretrained(model: str) -> bool:
-    """Whether it is a folder of transformers, or a name of Hugging Face."""
-    from compute.export.api import is_model_folder
-
+    """Whether it is a folder of transformers, a GGUF file, or a name of Hugging Face."""
     if os.path.isdir(model):
-        return os.path.isfile(Path(model, "config.json")) and not is_model_folder(model)
+        return os.path.isfile(Path(model, "config.json")) and not _is_trained(model)
+    if os.path.isfile(model):
+        from compute.pretrained.api import is_gguf_name
+
+        return is_gguf_name(model)
     # If its first part is a folder, it is a mistyped path.
     return is_pretrained_name(model) and not os.path.isdir(model.partition("/")[0])
 
@@ -166,6 +169,15 @@ def classify(
         warn(note)
     if out is not None:
         emit_fields({"file": str(out), "rows": summary.rows})
+
+
+def _is_trained(model: str) -> bool:
+    if not os.path.isdir(model):
+        return False
+    # Imported here: other models start sooner without Arrow.
+    from compute.export.api import is_model_folder
+
+    return is_model_folder(model)
 
 
 def _read_typed() -> Iterator[str]:

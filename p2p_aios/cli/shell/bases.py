@@ -61,10 +61,10 @@ def choose_label(label: str | None, base: str | None) -> str:
         if label is None:
             raise typer.BadParameter(missing)
         return label
-    from compute.pretrained.api import FOR_CHATS, check_takes_texts
+    from compute.pretrained.api import FOR_CHATS, check_learns_texts
 
     def check(pretrained: "Pretrained") -> None:
-        check_takes_texts(pretrained)
+        check_learns_texts(pretrained)
         if label is None and not pretrained.architecture.is_decoder:
             raise typer.BadParameter(f"{missing}: an encoder cannot learn chats. {FOR_CHATS}")
 
@@ -74,11 +74,12 @@ def choose_label(label: str | None, base: str | None) -> str:
 
 def fetch_study_base(base: str, has_text: bool, is_tuned: bool) -> None:
     """Raises Invalid: `pretrained_misfit`, `wish_malformed`, and as `open_pretrained`."""
-    from compute.pretrained.api import FOR_IMAGES, check_encoder
+    from compute.pretrained.api import FOR_IMAGES, check_encoder, check_trainable
 
     def check(pretrained: "Pretrained") -> None:
         if pretrained.takes_images and not is_tuned:
             return
+        check_trainable(pretrained)
         check_encoder(pretrained)
         if not has_text:
             why = f"this base reads texts; give --text and --label. {FOR_IMAGES}"

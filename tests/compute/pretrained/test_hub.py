@@ -1,7 +1,9 @@
 """Downloads, from a server on loopback that answers as Hugging Face does."""
 
 import hashlib
+import json
 import os
+import re
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +16,7 @@ import pytest
 from huggingface_hub import constants
 
 from compute.pretrained import hub as hub_module
+from compute.pretrained.hashes import FileHasher
 from compute.sdk.pretrained import open_pretrained
 from p2p_aios.cli.shell import progress
 from p2p_aios.errors import Invalid, Unavailable
@@ -27,7 +30,7 @@ class Hub:
 
     def __init__(self, folder):
         self.folder, self.commit, self.status = folder, "c" * 40, 200
-        self.requests, self.storage_url = [], ""
+        self.requests, self.storage_url, self.also_listed = [], "", []
         self.refusals = {"HEAD": [], "GET": []}
         self.budget, self.step, self.has_ranges, self.is_lying = None, None, True, False
 
@@ -41,22 +44,21 @@ class Hub:
             return *self.refusals[method].pop(), b"", 0
         if path.startswith("/bert-tiny/"):
             return 307, {"Location": path.replace("bert-tiny", NAME)}, b"", 0
-        *place, file = path.split("/")
-        is_known = "/".join(place) in (
-            *(
-                f"/{NAME}/resolve/{revision}"
-                for revision in ("main", "v1", "refs%2Fpr%2F1", self.commit)
-            ),
-            "/storage",
-        )
+        revision = f"(?:main|v1|refs%2Fpr%2F1|{self.commit})"
+        if re.fullmatch(f"/api/models/{NAME}/revision/{revision}", path):
+            files = [str(file.relative_to(self.folder)) for file in self.folder.rglob("*.*")]
+            siblings = [{"rfilename": file} for file in files + self.also_listed]
+            body = json.dumps({"sha": self.commit, "siblings": siblings}).encode()
+            return self.status, {}, body, len(body)
+        file, is_known = re.subn(f"^/(?:{NAME}/resolve/{revision}|storage)/", "", path)
         if self.status != 200 or not is_known or not (self.folder / file).exists():
             return (404 if self.status == 200 else self.status), {}, b"", 0
         body = (self.folder / file).read_bytes()
         told = {"X-Repo-Commit": self.commit}
-        if file != WEIGHTS:
+        if file != WEIGHTS and not file.endswith(".gguf"):
             told["ETag"] = '"' + hashlib.sha1(b"blob %d\0" % len(body) + body).hexdigest() + '"'
             return 200, told, body, len(body)
-        if place != ["", "storage"]:
+        if not path.startswith("/storage/"):
             told["X-Linked-Etag"] = f'"{hashlib.sha256(body).hexdigest()}"'
             told |= {"X-Linked-Size": len(body), "Location": f"{self.storage_url}/storage/{file}"}
             return 302, told, b"", 0
@@ -121,7 +123,7 @@ def test_a_large_download_is_told_also_without_a_terminal(hub, monkeypatch, caps
     monkeypatch.setattr(progress, "LINE_S", 0)
     monkeypatch.setattr(progress, "current", lambda: SimpleNamespace(is_json=False))
     with progress.open_steps() as show:
-        hub_module.HubSnapshot(NAME, False, show).fetch("config.json")
+        hub_module.HubSnapshot(NAME, FileHasher(show)).fetch("config.json")
     first, second, *_ = capsys.readouterr().err.splitlines()
     assert first == f"downloading config.json of {NAME} (2 MB)"
     assert second.endswith(" left")

@@ -157,9 +157,10 @@ def _check_choice(
 
 
 def _with_base(settings: NetworkSettings, name: str, max_tokens: int | None) -> NetworkSettings:
-    from compute.pretrained.api import Pretrained, open_base
+    from compute.pretrained.api import Pretrained, check_trainable, open_base
 
     def check(base: Pretrained) -> None:
+        check_trainable(base)
         _refuse((base.takes_images, "--model lora needs a --base for texts, not for images"))
         why = "--base must be an encoder: a study learns no chats; a task does"
         _refuse((base.architecture.is_decoder, why))

@@ -8,7 +8,7 @@ from compute.features.cells import tidy
 from compute.features.document import FeatureText, ImageFeature, TokenFeature
 from compute.images.folders import parse_window
 from compute.models.vision.family import plan_recipe
-from compute.pretrained.api import open_base
+from compute.pretrained.api import check_trainable, open_base
 from compute.studies.frozen.encoders import (
     USUAL_TOKENS,
     FrozenEncoder,
@@ -67,7 +67,8 @@ def make_settings(options: HeadOptions) -> HeadSettings:
         raise Invalid("wish_malformed", f"--model cannot be combined with {VARIANT.title}")
     label, goal, text = options.label, options.goal, options.text
     image, pixels, window = options.image, options.pixels, options.window
-    pretrained, images, texts = open_base(os.fspath(options.base or "")), None, None
+    pretrained = open_base(os.fspath(options.base or ""), check=check_trainable)
+    images, texts = None, None
     if pretrained.takes_images:
         _refuse("reads images, and takes no --max-tokens", options.max_tokens)
         spelled = ",".join(map(str, window)) if isinstance(window, tuple | list) else window
