@@ -7,18 +7,13 @@ serves nobody but the caller that has left it.
 from dataclasses import dataclass
 from typing import Final
 
-from compute.exact.transformer.decoder import KeyValueCache
+from compute.exact.transformer.decoder import KeyValueCache, cache_room
 from compute.exact.transformer.layers import Tokens
 from p2p_aios.system import memory
 
 KEPT_ONE_OF: Final = 8
 """Kept caches take one part in so many of the memory that would be free without them."""
 KEPT_CACHES_MAX: Final = 64
-
-
-def cache_room(tokens: int) -> int:
-    """Round up to the whole blocks in which a cache takes memory."""
-    return -(-tokens // 64) * 64
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,11 +4,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from compute.answers.caches import KeptCaches, cache_room
+from compute.answers.caches import KeptCaches
 from compute.answers.grammar import TokenGrammar
 from compute.answers.skills import DECIMALS, Json
 from compute.exact.quantize import Float64s
-from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.decoder import Decoder, KeyValueCache, cache_room
 from compute.exact.transformer.layers import Tokens
 from compute.exact.transformer.sampling import TokenSampling, likeliest, log_probabilities, restrict
 from compute.pretrained.api import TextCoder
