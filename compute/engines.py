@@ -75,6 +75,7 @@ _CHAT_HELP: Final = """Answer each line of a batch file of OpenAI, also with a s
 
 \b
 aios job run chat prompts.jsonl --model HuggingFaceTB/SmolLM2-135M-Instruct -o answers.jsonl
+aios job run chat prompts.jsonl --model OWNER/NAME:Q4_K_M -o answers.jsonl
 """
 _RERANK_HELP: Final = """Score how well the document of each row fits its query.
 
@@ -125,9 +126,12 @@ FORMATS: Final = {
         (Skill.EMBED, Skill.CLASSIFY, Skill.CHAT, Skill.RERANK),
         version=2,
     ),
+    "gguf": FormatEntry("compute.formats.transformers.gguf:GgufModel", (Skill.CHAT,), version=3),
 }
 DEFAULT_FORMAT: Final = "transformers"
 """It gets the names that no format recognizes, because they may be those of Hugging Face."""
+TRANSFORMER_FORMATS: Final = (DEFAULT_FORMAT, "gguf")
+"""Their models are pretrained bases, and their versions are those of the exact pass."""
 
 
 def list_engines() -> ListedEngines:

@@ -22,7 +22,7 @@ from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.models.registry import load_part
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.types.agents import AgentKind
 from p2p_aios.types.answers import ANSWER_VERSION, ModelQuestion, Skill
 from p2p_aios.types.pretrained import PretrainedBase
@@ -50,9 +50,13 @@ class EngineStep:
     """Code, message and details of an Invalid. As a tuple, it can come from another process."""
     odd_values: tuple[Json, ...] = ()
     """Of the input. They are no part of the output."""
+    is_unavailable: bool = False
+    """Whether the fault lies with this machine instead, and says nothing about the question."""
 
     def require(self) -> "EngineStep":
         """Raises its fault."""
+        if self.fault is not None and self.is_unavailable:
+            raise Unavailable(*self.fault[:2], Trait.FULL, **self.fault[2])
         if self.fault is not None:
             raise Invalid(*self.fault[:2], **self.fault[2])
         return self
@@ -194,7 +198,7 @@ class Engine:
         return steps | _advance(writer) if writer and writer.answers else steps
 
     def answer(self, question: ModelQuestion) -> EngineStep:
-        """The last step of a single question, whose input may be any bytes."""
+        """The last step of a single question, whose input may be any bytes. Raises Unavailable."""
         try:
             canonical(parse_object(question.input, "an input"))
         except Invalid as fault:
@@ -202,7 +206,7 @@ class Engine:
         step = self.step({0: question}).get(0)
         while step is None or not (step.digest or step.fault):
             step = self.step({}).get(0)
-        return step
+        return step.require() if step.is_unavailable else step
 
 
 def _advance(writer: "AnswerWriter") -> dict[int, EngineStep]:
@@ -237,5 +241,6 @@ def _result(output: Json, piece: str = "") -> EngineStep:
     return EngineStep(piece, output, sha256(canonical(output)))
 
 
-def _refusal(fault: Invalid) -> EngineStep:
-    return EngineStep(fault=(fault.code, fault.message, fault.details))
+def _refusal(fault: Invalid | Unavailable) -> EngineStep:
+    told = fault.code, fault.message, fault.details
+    return EngineStep(fault=told, is_unavailable=isinstance(fault, Unavailable))

@@ -9,7 +9,7 @@ from typing import Final
 
 from compute.answers.formats import ModelUse, OpenedModel, open_model, recognize_format
 from compute.answers.skills import canonical
-from compute.engines import DEFAULT_FORMAT, VERSION_MAX, find_format
+from compute.engines import TRANSFORMER_FORMATS, VERSION_MAX, find_format
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
@@ -21,7 +21,7 @@ _ID_TAG: Final = "aios/model"
 
 def claimed_base(model: OpenedModel) -> PretrainedBase:
     """Name a model for its receipts."""
-    if model.format == DEFAULT_FORMAT:
+    if model.format in TRANSFORMER_FORMATS:
         return require(model.base, "a transformer has a base")
     return PretrainedBase("", _hash_model(model, model.version), 0)
 
@@ -39,7 +39,7 @@ def open_claimed(base: PretrainedBase, name: str, use: ModelUse) -> OpenedModel 
     """
     if (format := recognize_format(name)) is None:
         raise unknown_format(name)
-    if format == DEFAULT_FORMAT:
+    if format in TRANSFORMER_FORMATS:
         return None
     model = open_model(name, use)
     for version in range(1, VERSION_MAX + 1):

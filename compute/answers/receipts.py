@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from compute.answers.skills import Json, canonical, encode_input
+from compute.answers.skills import GGUF_INPUT_BYTES_MAX, Json, canonical, encode_input
 from compute.exact import transformer
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
@@ -80,7 +80,7 @@ class AnswerReceipt:
 
     @property
     def question(self) -> ModelQuestion:
-        return self.claim.question(encode_input(self.input))
+        return self.claim.question(encode_input(self.input, input_limit(self.claim.arithmetic)))
 
     @property
     def dispute(self) -> DisputeAnswer:
@@ -128,6 +128,11 @@ class AnswerReceipt:
             "the mark that an AI made the answer is missing": not claim.is_ai_generated,
         }
         return [why for why, is_so in faults.items() if is_so]
+
+
+def input_limit(arithmetic: int) -> int | None:
+    """Find the most bytes of a receipt's input. None: the default of `encode_input`."""
+    return GGUF_INPUT_BYTES_MAX if arithmetic == transformer.GGUF_VERSION else None
 
 
 def hash_steps(steps: Sequence[Json]) -> Hash | None:
@@ -191,7 +196,7 @@ def _parse_bare(value: Any) -> AnswerReceipt:
         raise _malformed("it needs the objects `claim`, `input` and `output`")
     version, fields = value["claim"].get("version"), dict(value)
     arithmetic = value["claim"].get("arithmetic", 1)
-    if _exceeds(version, RECEIPT_VERSION) or _exceeds(arithmetic, transformer.VERSION):
+    if _exceeds(version, RECEIPT_VERSION) or _exceeds(arithmetic, transformer.GGUF_VERSION):
         raise Invalid("receipt_too_new", "a newer AIOS has made this receipt; update this one")
     if "rules" in value["claim"]:
         raise _malformed("in JSON, a claim names its rules only by `version`")
@@ -214,7 +219,7 @@ def _parse_bare(value: Any) -> AnswerReceipt:
             raise Invalid("receipt_malformed", "`steps` must be a list of objects")
         if isinstance(version, int | float) and version in _RULES:
             fields["claim"] |= {"rules": _RULES[int(version)], "version": 1}
-        encode_input(input)
+        encode_input(input, input_limit(arithmetic))
         canonical(output)
         signed = schema.from_json(SignedClaim, fields)
         return AnswerReceipt(signed, input, output, proofs, steps=tuple(steps))

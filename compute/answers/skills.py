@@ -14,6 +14,8 @@ from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, LONG_INPUT_BYTES_MAX, Mo
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 Json = dict[str, Any]
+GGUF_INPUT_BYTES_MAX: Final = 1 << 20
+"""Of a question to a GGUF model. It has no bond, so this need not fit a transaction."""
 DECIMALS: Final = 6
 LIST_MAX: Final = 4096
 NUMBER_MAX: Final = 2**53 - 1

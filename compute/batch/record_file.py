@@ -76,7 +76,7 @@ def open_recorded(record: JobRecord, name: str | Path) -> RowTask:
     task = make_task(engine.task, engine.task_version, model)
     if task.spec != spec:
         wanted = spec.base.name if spec.base and not spec.blobs else ""
-        why = f"{name} is not the recorded model; use --model {wanted or 'FOLDER'}"
+        why = f"{name} is not the recorded model; use --model {wanted or 'PATH'}"
         raise Invalid("job_record_unfit", why)
     images = record.image_reader or ReaderVersion.FIRST
     return replace(task, image_reader=images, request_reader=record.request_reader)

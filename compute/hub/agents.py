@@ -24,11 +24,15 @@ from compute.answers.api import (
     schemas_of,
     skills_of,
     tools,
-    unsupported,
     without_offer,
 )
 from compute.answers.envelopes import fairness_remark
-from compute.answers.receipts import ARITHMETIC_HEADER, AnswerReceipt, hash_steps, sign_claim
+from compute.answers.receipts import (
+    AnswerReceipt,
+    hash_steps,
+    input_limit,
+    sign_claim,
+)
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
 from compute.exact import transformer
 from compute.export.api import TrainedModel
@@ -39,6 +43,7 @@ from compute.hub.acting.loop import ToolLoop, refuse_callers_tools
 from compute.hub.acting.toolbox import Toolbox
 from compute.hub.batching import Batcher, BatchLimits, OnPiece, naming_input
 from compute.hub.cashier import Cashier
+from compute.hub.old_callers import check_addition, check_gguf
 from compute.hub.uploads import too_large, with_pixels
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -95,6 +100,13 @@ class ServedModel:
     def base(self) -> PretrainedBase | None:
         """What its receipts call it, if it has no manifest."""
         return claimed_base(self.model) if isinstance(self.model, OpenedModel) else None
+
+    @property
+    def arithmetic(self) -> int:
+        """The version of the exact pass in `batcher`, if it is a pretrained transformer."""
+        if isinstance(self.model, OpenedModel) and is_transformer(self.base):
+            return self.model.version
+        return transformer.VERSION
 
     @property
     def in_first_pass(self) -> OpenedModel | None:
@@ -202,6 +214,8 @@ class CallPayment:
     """Whether another agent of this hub makes it, whose caller has paid."""
     answers: int = ANSWER_VERSION
     """The newest version of answers that the caller can check."""
+    takes_gguf: bool = True
+    """False if the caller says that it can check only an earlier exact pass."""
 
 
 @dataclass(eq=False)
@@ -258,6 +272,10 @@ class HubAgent:
             return await trio.to_thread.run_sync(skill.read, given, limiter=self._readers)
         return skill.read(given)
 
+    def encode(self, read: Json) -> bytes:
+        """Encode the input of a question. Raises as `encode_input`."""
+        return encode_input(read, self.input_bytes_max or input_limit(self.served.arithmetic))
+
     async def ask(
         self,
         skill: Skill,
@@ -267,13 +285,15 @@ class HubAgent:
     ) -> list[HubAnswer]:
         """One call. It stays with the model that it has begun with.
 
-        Raises Invalid(`answer_undisputable`), and as `check_ready`, `ModelSkill.read`,
-        `Cashier.charging` and `Batcher.answer`.
+        Raises Invalid: `answer_undisputable`, `unsupported_parameter`, and as `check_ready`,
+        `ModelSkill.read`, `Cashier.charging` and `Batcher.answer`.
         """
         self.check_ready()
         served, own = self.served, self.skill(skill)
         if served.batcher_v1 is None:
-            payment.arithmetic = transformer.VERSION
+            payment.arithmetic = served.arithmetic
+        # Of an old caller's versions, only `answers` reaches an agent that is a tool.
+        check_gguf(payment.arithmetic, payment.takes_gguf and payment.answers > TOOLS_VERSION)
         running = served.batcher_v1 if payment.arithmetic == 1 else served.batcher
         batcher, height = require(running, "a served model runs"), served.height
         read: list[Json] = []
@@ -360,7 +380,7 @@ class HubAgent:
         """A chat with its own tools. All steps have one seed, and one price."""
         served, height, own = self.served, self.served.height, self.skill(Skill.CHAT)
         refuse_callers_tools(given)
-        _check_arithmetic(payment, "tools")
+        check_addition(payment.arithmetic, "tools")
         chat = await self.read(own, without_offer(given))
         seeded = {"seed": self._question(served, Skill.CHAT, given, chat, payment).seed}
 
@@ -416,7 +436,7 @@ class HubAgent:
             given = without_offer(given)
         read = await self.read(skill, given)
         if addition := tools.find_addition(read):
-            _check_arithmetic(payment, addition)
+            check_addition(payment.arithmetic, addition)
         return read
 
     def _question(
@@ -428,7 +448,7 @@ class HubAgent:
         elif skill in (Skill.DECIDE, Skill.CLASSIFY) and served.may_abstain:
             threshold = round(self.threshold * METRIC_ONE)
         rule = served.embedding if skill is Skill.EMBED else None
-        input = encode_input(read, self.input_bytes_max)
+        input = self.encode(read)
         version = TOOLS_VERSION if payment.arithmetic == 1 else payment.answers
         question = ModelQuestion(skill, input, seed, threshold, version, rule)
         if self.entry and self.entry.bond:
@@ -468,9 +488,3 @@ class HubAgent:
             arithmetic=arithmetic if is_transformer(served.base) else 1,
         )
         return AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
-
-
-def _check_arithmetic(payment: CallPayment, addition: str) -> None:
-    if payment.arithmetic == 1:
-        why = f"an answer with {addition} needs version 2 of the exact pass"
-        raise unsupported(ARITHMETIC_HEADER, why)

@@ -18,6 +18,8 @@ from p2p_aios.types.pretrained import PretrainedBase
 START_S_MAX: Final = 600
 """A machine may have to download the base."""
 STEP_S_MAX: Final = 120
+TIMED_PARAMETERS: Final = 500_000_000
+"""Both times hold for a base up to this size, and grow with a larger one."""
 log = logging.getLogger(__name__)
 
 
@@ -34,19 +36,20 @@ def open_replica(model: TrainedModel | OpenedModel) -> Stepper:
     import ray
 
     sent, blobs = (_spec_of(model), model.blobs) if isinstance(model, OpenedModel) else (model, ())
-    folders = []
+    folders, scale = [], 1.0
     if (base := _base_of(sent)) is not None:
         from compute.pretrained.api import find_base, find_opened
 
         # A format has opened its base already, and perhaps in a way of its own.
         pretrained = find_opened(base) if isinstance(model, OpenedModel) else find_base(base)
-        folders = [str(pretrained.folder)] if pretrained else []
+        folders = [str(pretrained.path)] if pretrained else []
+        scale = max(1.0, base.parameters / TIMED_PARAMETERS)
     try:
         if ray.is_initialized():
             kind = ray.remote(_Replica).options(num_cpus=0, scheduling_strategy="SPREAD")
             actor = kind.remote(sent, blobs, folders)
-            ray.get(actor.step.remote({}), timeout=START_S_MAX)
-            return _RemoteEngine(actor)
+            ray.get(actor.step.remote({}), timeout=scale * START_S_MAX)
+            return _RemoteEngine(actor, scale * STEP_S_MAX)
     except (ray.exceptions.RayError, ConnectionError) as error:
         log.warning("Ray cannot run the model (%s), so it runs here", type(error).__name__)
     return Engine(model)
@@ -82,8 +85,8 @@ class _Replica(Engine):
 class _RemoteEngine:
     """Ray ends the actor when this object is gone."""
 
-    def __init__(self, actor: Any) -> None:
-        self._actor = actor
+    def __init__(self, actor: Any, step_s_max: float) -> None:
+        self._actor, self._step_s_max = actor, step_s_max
 
     def step(
         self,
@@ -93,4 +96,5 @@ class _RemoteEngine:
     ) -> dict[int, EngineStep]:
         import ray
 
-        return dict(ray.get(self._actor.step.remote(added, dropped, callers), timeout=STEP_S_MAX))
+        stepping = self._actor.step.remote(added, dropped, callers)
+        return dict(ray.get(stepping, timeout=self._step_s_max))

@@ -28,6 +28,7 @@ from compute.answers.envelopes import compare_envelope, fairness_remark
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
+from compute.exact.transformer import GGUF_VERSION
 from compute.export.api import TrainedModel, inherited_rule
 from compute.export.chain_api import ProvenModel, check_proofs, fetch_proofs, name_of, read_proofs
 from compute.export.descriptions import full_name
@@ -261,7 +262,7 @@ def recompute_pretrained(
         raise Invalid("answer_unrepeatable", "the receipt names a trained model; give it")
     if not is_transformer(base):
         return _recompute_file(verification, receipt, base, folder, on_progress)
-    check_pretrained(base)
+    check_pretrained(base, may_be_gguf=True)
     check = partial(check_use, stated=receipt.claim.embedding)
     if folder is not None:
         pretrained = open_base(os.path.abspath(folder), on_progress)
@@ -274,15 +275,16 @@ def recompute_pretrained(
         why = f"{folder or base.name} has other files than the receipt names"
         return replace(verification, differences=(*verification.differences, why))
     check(pretrained)
+    arithmetic, newest = receipt.claim.arithmetic, pretrained.arithmetic
     has_head = pretrained.skill in (Skill.CLASSIFY, Skill.RERANK)
-    if receipt.claim.arithmetic == 1 and (has_head or pretrained.oldest_arithmetic > 1):
-        why = "the receipt names version 1 of the exact pass, which cannot run this model"
+    if not (2 if has_head else pretrained.oldest_arithmetic) <= arithmetic <= newest:
+        why = _describe_wrong_pass(arithmetic)
         return replace(verification, differences=(*verification.differences, why))
     rule = None
     if pretrained.skill is Skill.EMBED:
         rule = embedding_rule(pretrained, stated=receipt.claim.embedding)
     if base.name and folder:
-        note = f"the folder has the receipt's model; nothing shows that this is {base.title}"
+        note = f"your copy is the receipt's model; nothing shows that this is {base.title}"
         verification = replace(verification, notes=(*verification.notes, note))
     return _repeat(verification, receipt, base, rule)
 
@@ -307,13 +309,19 @@ def _recompute_file(
 def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVerification:
     """No chain knows such a model, so its receipt may claim nothing of one."""
     claim, cid = receipt.claim, cid_of(base.id)
-    check_pretrained(base)
+    check_pretrained(base, may_be_gguf=True)
     is_bare = not (claim.agent or claim.model or claim.task or claim.height)
     if not is_bare or (receipt.signed.chain, claim.weights, claim.features) != (NO_CHAIN, cid, cid):
         return AnswerVerification(("the receipt names both a pretrained model and another one",))
     if claim.arithmetic != 1 and not is_transformer(base):
         return AnswerVerification(("the receipt names an exact pass, but no transformer",))
+    if base.name and base.names_gguf != (claim.arithmetic == GGUF_VERSION):
+        return AnswerVerification((_describe_wrong_pass(claim.arithmetic),))
     return _check_remarks(AnswerVerification((), trusts="signer", is_proven=False), receipt, None)
+
+
+def _describe_wrong_pass(arithmetic: int) -> str:
+    return f"the receipt names version {arithmetic} of the exact pass, which cannot run this model"
 
 
 def _repeat(

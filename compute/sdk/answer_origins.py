@@ -18,6 +18,7 @@ from compute.answers.api import (
     read_steps,
 )
 from compute.answers.skills import Json
+from compute.exact.transformer import GGUF_VERSION
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.tables.names import quoted
@@ -74,7 +75,8 @@ def read_origin(receipt: AnswerReceipt) -> AnswerOrigin:
     """Unfold a receipt whose steps follow from each other."""
     claim, offer = receipt.claim, _offer_of(receipt)
     if claim.base is not None:
-        model, model_id = f"pretrained: {claim.base.name or 'from a folder'}", claim.base.id.hex()
+        place = "from a GGUF file" if claim.arithmetic == GGUF_VERSION else "from a folder"
+        model, model_id = f"pretrained: {claim.base.name or place}", claim.base.id.hex()
         if not is_transformer(claim.base):
             model = "from a file"
     else:

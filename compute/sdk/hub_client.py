@@ -228,7 +228,7 @@ class HubClient:
             if on_text is not None:
                 on_text(piece)
 
-        headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.VERSION)}
+        headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.GGUF_VERSION)}
         headers[ANSWERS_HEADER] = str(self._answers)
         async with self._open("POST", _path_of(name), content=body, headers=headers) as response:
             last = await self._read(response, None if on_text is None else tell)

@@ -34,6 +34,8 @@ def verify_tools(
             need = "a node of that agent's chain, or its model folder here or beside the receipt"
             if (base := step.answer.claim.base) is not None and not is_transformer(base):
                 need = "a check of that agent's own receipt, with its file as --model"
+            elif base is not None and not base.name:
+                need = "the folder or GGUF file of that agent's model in AIOS_BASES"
             on_trust.append(f"{trusted} ({fault.code}); it needs {need}")
             continue
         if inner.origins:

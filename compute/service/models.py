@@ -11,16 +11,16 @@ import trio
 
 from compute.batch.api import RowTask, choose_model
 from compute.export.manifest import is_model_folder
-from compute.pretrained.api import Pretrained, find_base, open_base
+from compute.pretrained.api import Pretrained, check_trainable, find_base, open_base
 from compute.sdk.naming import find_source
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.types.node_jobs import ENDED, MODEL, MODEL_ARCHIVE
-from p2p_aios.types.pretrained import HUB_PART, AllowedBases
+from p2p_aios.types.pretrained import GGUF_TYPE, HUB_PART, AllowedBases
 
 WARM_MODELS_MAX: Final = 8
 _JOB_ID: Final = re.compile("[0-9a-f]{64}")
-_OWNED: Final = re.compile(rf"({HUB_PART})/{HUB_PART}", re.ASCII)
+_OWNED: Final = re.compile(rf"({HUB_PART})/{HUB_PART}(?::{GGUF_TYPE})?", re.ASCII)
 
 
 class ServedModels:
@@ -46,7 +46,10 @@ class ServedModels:
         try:
             source = await find_source(self._client, name, None, on_warning)
         except Invalid as fault:
-            why = f"this node runs only {offered}; as for the chain: {fault.message}"
+            why = (
+                f"this node runs only {offered}; its operator allows others in jobs.models, by "
+                f"default those of compute.bases; as for the chain: {fault.message}"
+            )
             raise Invalid("unknown_model", why) from None
         if not isinstance(source, int):
             raise Invalid("unknown_model", "name the model of a task as `aios model list` does")
@@ -75,7 +78,7 @@ class ServedModels:
     async def fetch_base(self, resolved: str) -> None:
         """Download it. Raises Invalid(`pretrained_misfit`), and as `open_base`."""
         size_max = None if resolved in self._allowed.models else self._allowed.parameters_max
-        fetch = partial(open_base, resolved, size_max=size_max, check=_refuse_images)
+        fetch = partial(open_base, resolved, size_max=size_max, check=_check_base)
         await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)  # type: ignore[call-arg]
 
     def _find_listed(self, name: str) -> str | None:
@@ -109,7 +112,8 @@ def _choose(task: str, name: str, size_max: int | None) -> RowTask:
     return choose_model(task, name, size_max=size_max)
 
 
-def _refuse_images(base: Pretrained) -> None:
+def _check_base(base: Pretrained) -> None:
+    check_trainable(base)
     if base.takes_images:  # Its rows would be paths on the node's disk.
         raise Invalid("pretrained_misfit", "job.run takes no images")
 

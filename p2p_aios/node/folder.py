@@ -101,7 +101,7 @@ listen = {rpc_listen}
 # ray_token_file = "ray.token"
 # node_ip = "127.0.0.2"
 # modules = []                      # PyTorch modules that may run here, e.g. "nets.small:Net"
-{bases:<32}    # pretrained models: "OWNER/NAME", "OWNER/*", or a folder
+{bases:<32}    # pretrained models: "OWNER/NAME", "OWNER/*", a folder or a GGUF file
 # base_parameters_max = 200000000   # largest model of a whole owner
 
 # [jobs]                            # to pay for job.run; it needs rpc.token

@@ -49,9 +49,9 @@ def find_home() -> Path | None:
 
 
 def with_folders(names: Iterable[str], place: Path) -> tuple[str, ...]:
-    """Each name of a folder, as seen from `place`, becomes its absolute path. Others stay."""
+    """Each name of a folder or file, as seen from `place`, becomes absolute. Others stay."""
     paths = {name: place / os.path.expanduser(name) for name in names}
     return tuple(
-        os.path.abspath(path) if name and os.path.isdir(path) else name
+        os.path.abspath(path) if name and os.path.exists(path) else name
         for name, path in paths.items()
     )

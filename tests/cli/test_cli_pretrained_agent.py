@@ -68,9 +68,11 @@ def test_its_receipts_say_only_what_holds(agents, run):
         (signed_again(vector, agent=1), "only the claim of a pretrained model"),
         (signed_again(vector, base=None), "only the claim of a pretrained model"),
         (signed_again(vector, arithmetic=1), "another answer"),
-        (signed_again(vector, arithmetic=3), "a newer AIOS"),
+        (signed_again(vector, arithmetic=3), "cannot run this model"),
+        (signed_again(chat, arithmetic=3), "cannot run this model"),
+        (signed_again(vector, arithmetic=4), "a newer AIOS"),
         (signed_again(chat, base=replace(chat.claim.base, name=f"{NAME}@{COMMIT}")), "other files"),
-        (signed_again(chat, base=replace(chat.claim.base, name="My Chat")), "OWNER/NAME@COMMIT"),
+        (signed_again(chat, base=replace(chat.claim.base, name="My Chat")), "[:TYPE]@COMMIT"),
     ):
         Path("lie").write_text(json.dumps(lie.to_json()))
         checked = run("verify", "answer", "lie", "--recompute")

@@ -60,6 +60,7 @@ def test_the_entries_fit_their_code():
     for task in TASKS.values():
         assert max(load_code(task.code).older_versions, default=0) < task.version
     assert FORMATS["transformers"].version == FORMATS["trained"].version == transformer.VERSION
+    assert FORMATS["gguf"].version == transformer.GGUF_VERSION
 
 
 def test_a_task_joins_each_format_that_has_its_skill(tmp_path):
@@ -70,7 +71,8 @@ def test_a_task_joins_each_format_that_has_its_skill(tmp_path):
         assert "Find the extremes" in AiosHere({}).run("job", "run", "--help")[1]
         with pytest.raises(Invalid, match="cannot chat"):
             choose_model("chat", tmp_path / "a.letters")
-    assert added == {"embed/letters", *(f"extremes/{name}" for name in (*FORMATS, "letters"))}
+    embedding = "trained", "transformers", "letters"
+    assert added == {"embed/letters", *(f"extremes/{name}" for name in embedding)}
 
 
 @pytest.mark.parametrize(

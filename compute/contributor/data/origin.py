@@ -201,7 +201,7 @@ async def read_with_features(
     if base := inputs_of(document).base:
         from compute.pretrained.api import find_base
 
-        use = replace(use, base=str(find_base(base).folder))
+        use = replace(use, base=str(find_base(base).path))
     with open_memory_file() as file:
         form = await run_reader(replace(order, features=use), reader, file)
         written = map_rows(file, form.rows, use.width)

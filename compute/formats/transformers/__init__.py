@@ -1,1 +1,1 @@
-"""The pretrained models of Hugging Face: `model` opens one, and `pixels` embeds images."""
+"""Pretrained models: `model` opens safetensors, `gguf` a GGUF file, and `pixels` embeds images."""

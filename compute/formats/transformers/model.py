@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from math import isqrt
 from pathlib import Path
-from typing import Final, Self
+from typing import ClassVar, Final, Self
 
 from compute.answers.api import ModelUse, OpenedModel, skills_of
 from compute.answers.embedding import EmbedSkill
@@ -39,6 +39,7 @@ _Settings = EmbeddingRule | None
 @dataclass(frozen=True, kw_only=True, eq=False)
 class TransformersModel(OpenedModel):
     base: PretrainedBase
+    is_gguf: ClassVar[bool] = False
 
     @classmethod
     def recognizes(cls, name: str) -> bool:
@@ -62,7 +63,8 @@ class TransformersModel(OpenedModel):
             pretrained, _find_rule(pretrained, stated) if skill is Skill.EMBED else None
         )
         if not model.base.name:
-            model = replace(model, title=f"{Path(name).resolve().name} ({model.title})")
+            place = Path(name) if cls.is_gguf else Path(name).resolve()  # A cache links to hashes.
+            model = replace(model, title=f"{place.name} ({model.title})")
         if recorded and recorded.base and pretrained.with_id(recorded.base.id):
             # The same files may have several names.
             return replace(model, base=recorded.base)
@@ -72,9 +74,18 @@ class TransformersModel(OpenedModel):
 
     @classmethod
     def load(cls, spec: EngineSpec, blobs: tuple[bytes, ...], allowed: AllowedBases | None) -> Self:
-        """Find or download the base. Raises Invalid(`job_inputs`), and as `find_base`."""
+        """Find or download the base.
+
+        Raises Invalid: `job_inputs`, `pretrained_unsupported`, and as `find_base`.
+        """
         if spec.base is None or blobs:
             raise Invalid("job_inputs", "a pretrained model has a base, and no blobs")
+        # Only GGUF files run in their version, so `check_version` also finds a wrong format.
+        if (spec.engine.format_version == transformer.GGUF_VERSION) != cls.is_gguf or (
+            spec.base.name and spec.base.names_gguf != cls.is_gguf
+        ):
+            why = f"the engine {spec.engine.title} cannot run {spec.base.title}"
+            raise Invalid("pretrained_unsupported", why)
         rule, pretrained = _read_settings(spec), find_base(spec.base, allowed)
         # A part of version 1 may reach older programs, which refuse to open newer bases.
         pretrained.check_version(spec.engine.format_version)
@@ -87,7 +98,7 @@ class TransformersModel(OpenedModel):
             title=base.title,
             settings=schema.encode_as(_Settings, rule),
             base=base,
-            version=transformer.VERSION,
+            version=pretrained.arithmetic,
             embedding=rule,
         )
         if rule is None or not pretrained.takes_images:

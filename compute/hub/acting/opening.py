@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from compute.answers.skills import Json, encode_input
+from compute.answers.skills import Json
 from compute.hub.acting.file import ListedTools
 from compute.hub.acting.peers import AgentAtUrl, AgentOfHub
 from compute.hub.acting.servers import START_S_MAX, ServerAtUrl, ServerProcess, ServerTools
@@ -52,7 +52,7 @@ async def _open_toolbox(
     def check_tools(tools: list[Json]) -> None:
         chat = agent.skill(Skill.CHAT)
         asked = chat.from_text("") | {"tools": tools, "tool_choice": "required"}
-        encode_input(chat.read(asked), agent.input_bytes_max)
+        agent.encode(chat.read(asked))
 
     local, remote = dict[str, ToolSource](), dict[str, ToolSource]()
     for number, peer in enumerate(listed.agents, 1):

@@ -61,8 +61,9 @@ class HubCall:
         self.payment = CallPayment(None if header is None else vouchers.decode_header(header))
         if request.headers.get(ARITHMETIC_HEADER) == "1":
             self.payment.arithmetic = 1
+        self.payment.takes_gguf = request.headers.get(ARITHMETIC_HEADER) not in ("1", "2")
         # A caller that checks receipts as 0.13.1 does names only the exact pass.
-        implied = "3" if ARITHMETIC_HEADER in request.headers else None
+        implied = None if self.payment.takes_gguf else "3"
         if request.headers.get(ANSWERS_HEADER, implied) == "3":
             self.payment.answers = 3
         request.scope["aios.payment"] = self.payment

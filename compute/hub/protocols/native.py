@@ -11,7 +11,7 @@ from starlette.routing import Route
 
 from compute.answers.api import DEPTH_HEADER, has_results, read_depth, tools
 from compute.answers.receipts import ARITHMETIC_HEADER
-from compute.answers.skills import Json, ModelSkill, check_names, encode_input, malformed
+from compute.answers.skills import Json, ModelSkill, check_names, malformed
 from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import HubCall, HubEndpoint, dump
@@ -100,7 +100,7 @@ async def _find_by_input(hub: Hub, call: HubCall) -> Json:
     skill, arguments = _read_question(agent, body)
     names = {safe: own for own, safe in safe_names(tuple(skill.input_schema["properties"])).items()}
     arguments = {names.get(name, name): value for name, value in arguments.items()}
-    asked = skill.skill.name.lower(), sha256(encode_input(await agent.read(skill, arguments)))
+    asked = skill.skill.name.lower(), sha256(agent.encode(await agent.read(skill, arguments)))
     return _with_proofs(hub, hub.kept.receipt_for(call.caller, agent.name, *asked))
 
 

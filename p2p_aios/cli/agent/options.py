@@ -16,7 +16,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.types.pretrained import HUB_PART
+from p2p_aios.types.pretrained import GGUF_TYPE, HUB_PART
 from p2p_aios.units import Address, Hash
 
 if TYPE_CHECKING:
@@ -50,9 +50,9 @@ def ask_hub(url: str, call: Callable[["HubClient"], Awaitable[_Result]]) -> _Res
 
 
 def is_pretrained_name(text: str) -> bool:
-    """Whether it is OWNER/NAME, and OWNER means nobody on a chain: no key, address or `dao`."""
+    """Whether it is OWNER/NAME[:TYPE], and OWNER is no key, address or `dao` of a chain."""
     owner = text.partition("/")[0]
-    if not re.fullmatch(f"{HUB_PART}/{HUB_PART}(@.+)?", text) or re.fullmatch(
+    if not re.fullmatch(f"{HUB_PART}/{HUB_PART}(:{GGUF_TYPE})?(@.+)?", text) or re.fullmatch(
         "(?i)dao|aios1.*", owner
     ):
         return False

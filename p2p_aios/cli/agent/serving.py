@@ -117,8 +117,8 @@ def serve(
         typer.Argument(
             metavar="AGENT...",
             help="An agent that your key has registered, a model folder, a model of the chain, "
-            "a pretrained model (OWNER/NAME on Hugging Face, or its folder), or a file in an "
-            "installed format.",
+            "a pretrained model (OWNER/NAME on Hugging Face, or its folder), a GGUF file "
+            "(OWNER/NAME:TYPE, or its path), or a file in an installed format.",
         ),
     ],
     exposure: Exposure,
@@ -144,6 +144,7 @@ def serve(
     \b
     aios agent serve intents --listen 127.0.0.1:8700
     aios agent serve HuggingFaceTB/SmolLM2-135M-Instruct
+    aios agent serve ./smollm2-1.7b-instruct-q4_k_m.gguf
     aios agent serve income intents --stdio
     aios agent serve assistant loans --tools tools.toml
     """

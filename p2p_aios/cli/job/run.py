@@ -52,7 +52,8 @@ class BatchFlags:
         typer.Option(
             "--model",
             metavar="MODEL",
-            help="A folder, or OWNER/NAME of Hugging Face.",
+            help="A folder, or OWNER/NAME of Hugging Face. For chats also a GGUF file, or "
+            "OWNER/NAME:TYPE.",
         ),
     ]
     out: Annotated[str, typer.Option("--out", "-o", metavar="FILE", help="A file, or s3://….")]

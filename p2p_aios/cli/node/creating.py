@@ -84,7 +84,7 @@ class NodeOptions:
             "--allow-base",
             metavar="MODEL",
             help="As a validator, audit jobs and score rounds of this pretrained model: a "
-            "folder, OWNER/NAME or 'OWNER/*'. Repeat it for more.",
+            "folder, a GGUF file, OWNER/NAME[:TYPE] or 'OWNER/*'. Repeat it for more.",
         ),
     ] = None
 

@@ -86,8 +86,8 @@ class BatchConsentOptions:
         Option(
             metavar="MODEL",
             help="Run anybody's batch and training jobs with this pretrained model: a folder, "
-            "OWNER/NAME or 'OWNER/*'. Repeat it for more. Models without a pretrained base are "
-            "then allowed too; `tables` allows only those.",
+            "a GGUF file, OWNER/NAME[:TYPE] or 'OWNER/*'. Repeat it for more. Models without a "
+            "pretrained base are then allowed too; `tables` allows only those.",
         ),
     ] = None
     threads: Annotated[
