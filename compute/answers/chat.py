@@ -199,6 +199,10 @@ class ChatSkill(WritingSkill):
             answer.grammar = TokenGrammar(coder, vocabulary, f"start: {rule}")
         return answer
 
+    def count_tokens(self, read: Json) -> int:
+        """Count the tokens of the prompt, for what `read` has given."""
+        return len(encode_question(self.coder, read))
+
     def list_narrowings(self, version: int, *chats: Json) -> frozenset[Narrowing]:
         """Those of the grammars for what `read` has given. It is as slow as that."""
         texts = [tool["parameters"] for read in chats for tool in tools.callable_tools(read)]
@@ -221,7 +225,7 @@ class ChatSkill(WritingSkill):
             offered = read | tools.read_offer(arguments)
             # A row of a batch also holds its seed.
             encode_input(offered | {"seed": NUMBER_MAX}, self.input_bytes_max)
-            room = self.context - len(encode_question(coder, offered))
+            room = self.context - self.count_tokens(offered)
             check_grammar(CallingForm(coder, offered).lark(self.version))
         except Invalid:
             return read

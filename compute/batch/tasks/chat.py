@@ -36,7 +36,6 @@ from compute.answers.skills import (
     parse_object,
     read_number,
 )
-from compute.answers.tool_prompts import encode_question
 from compute.batch.blocks import (
     NEEDS_UPGRADE,
     InputRow,
@@ -141,7 +140,7 @@ class ChatTask(RowTask):
         arguments, base = json.loads(row), self.model.base
         if self.knows_work:
             sizes = self.skill.pretrained.architecture
-            prompt = len(encode_question(self.skill.coder, arguments))
+            prompt = self.skill.count_tokens(arguments)
             answer = min(self._answer_tokens(arguments), sizes.context - prompt)
             return estimate_gguf_work(sizes, self.base_bytes, prompt, answer)
         decoding = _DECODING_COST * self._answer_tokens(arguments)

@@ -41,7 +41,7 @@ _DECLINES: Final = {
     DeclineReason.PRICE_TOO_LOW: ("asks for a higher payment", "raise {option}"),
     DeclineReason.CANNOT_RUN: (
         "cannot run these inputs or settings",
-        "check them, or ask for the worker's log",
+        "check them, or ask for the worker's log: it may lack the memory",
     ),
 }
 """What a worker says with each reason, and what helps."""
