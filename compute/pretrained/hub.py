@@ -9,6 +9,7 @@ import json
 import logging
 import os
 import re
+import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
@@ -32,7 +33,6 @@ from compute.pretrained.hashes import FileHasher
 from compute.pretrained.room import check_disk
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.progress import LongStep
-from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.types.pretrained import HUB_PART
 
@@ -420,17 +420,24 @@ class _TrustingClient(httpx2.Client):
         proxies = super()._get_proxy_map(*given, **named)
         for proxy in proxies.values():
             if proxy is not None and proxy.url.scheme == "https":
-                proxy.ssl_context = read_authorities()
+                proxy.ssl_context = _read_authorities()
         return proxies
 
 
 @cache
 def _trust_own_authorities() -> None:
     """The library's own client knows only $SSL_CERT_FILE. Raises as `read_authorities`."""
-    hooks, tls = {"request": [hf_request_event_hook]}, read_authorities()
+    hooks, tls = {"request": [hf_request_event_hook]}, _read_authorities()
     huggingface_hub.set_client_factory(
         lambda: _TrustingClient(event_hooks=hooks, follow_redirects=True, timeout=None, verify=tls)
     )
+
+
+def _read_authorities() -> ssl.SSLContext:
+    # Imported here: its package brings the whole ledger, which would delay each start.
+    from p2p_aios.sdk.authorities import read_authorities
+
+    return read_authorities()
 
 
 def _stream(url: str, span: str = "") -> AbstractContextManager[httpx2.Response]:

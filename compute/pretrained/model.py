@@ -1,6 +1,7 @@
 """An opened pretrained model: its files, their hashes, and the exact model that they give."""
 
 import hashlib
+import logging
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
@@ -34,7 +35,7 @@ from compute.pretrained.text import ADDED_TOKENS, TOKENIZER, TOOL_TEMPLATE, Text
 from compute.pretrained.weights import find_tensors, head_among, tensor_names
 from compute.pretrained.wordpiece import VOCABULARY
 from p2p_aios.errors import Invalid
-from p2p_aios.progress import OnStep, quietly
+from p2p_aios.progress import LongStep, OnStep, quietly
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Hash
@@ -46,6 +47,10 @@ CheckModel = Callable[["Pretrained"], object]
 Shapes = Mapping[str, tuple[int, ...]]
 SHARDS_MAX: Final = 256
 SHARD: Final = re.compile(r"\w[\w.-]{0,100}\.safetensors", re.ASCII)
+LOGGED_SHARES: Final = 4
+"""So often a long loading writes to the log, where servers show their progress."""
+
+log = logging.getLogger(__name__)
 
 
 class WeightFormat(Protocol):
@@ -282,8 +287,10 @@ class Pretrained:
         def read(name: str) -> Any:
             nonlocal done
             tensor = tensors(name)
-            done += tensor.nbytes
-            on_progress(step, min(1, done / size))
+            logged, done = LOGGED_SHARES * done // size, min(size, done + tensor.nbytes)
+            on_progress(step, done / size)
+            if isinstance(step, LongStep) and LOGGED_SHARES * done // size > logged:
+                log.info("%s: %d %%", step, 100 * done // size)
             return tensor
 
         with unchanged(files):

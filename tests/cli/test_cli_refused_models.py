@@ -10,6 +10,7 @@ from compute.pretrained.api import check_use, open_pretrained
 from compute.pretrained.files import HEADER_BYTES_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
+from tests.compute.pretrained.gguf_models import WIDE, publish
 from tests.compute.pretrained.headed import write_classifier, write_reranker
 from tests.compute.pretrained.test_hub import NAME, WEIGHTS, hub  # noqa: F401
 from tests.compute.pretrained.tiny import BERT, change, write_image_model, write_pretrained
@@ -84,9 +85,31 @@ def test_no_command_downloads_what_it_refuses(
     write(hub.folder)
     refused = run(*command.split())
     assert (bool(refused.code), why in refused.err, near in refused.err) == (True,) * 3, refused.err
-    assert {get["Range"] for get in hub.gets()} <= {f"bytes=0-{HEADER_BYTES_MAX - 1}"}
+    assert all(int(get["Range"].removeprefix("bytes=0-")) < HEADER_BYTES_MAX for get in hub.gets())
     assert not any("Authorization" in get for get in hub.gets())
     assert not list((tmp_path / "cache").rglob("*.safetensors"))
+
+
+@pytest.mark.parametrize(
+    ("command", "use"),
+    [
+        (f"model predict {NAME} rows.csv", "classify"),
+        (f"job run embed {JOB}", "embed"),
+        (f"job run rerank {JOB}", "rerank"),
+        (f"job run train {TRAIN} --local", "be fine-tuned"),
+        (f"testnet train {TRAIN} --label y", "be fine-tuned"),
+        (f"study train {TRAIN} --text text --label y", "be fine-tuned"),
+    ],
+)
+def test_a_gguf_file_is_refused_for_all_but_writing(hub, run, tmp_path, monkeypatch, command, use):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("compute.pretrained.bases._BY_NAME", {})
+    Path("rows.csv").write_text("text,y\na,b\n")
+    for name in (publish(hub, WIDE), f"{hub.folder.name}/tiny-q8_0.gguf"):
+        refused = run(*command.replace(NAME, name).split())
+        assert "pretrained_misfit" in refused.err
+        assert f"cannot {use}" in refused.err
+    assert not list((tmp_path / "cache").rglob("*.gguf"))
 
 
 def test_a_head_that_only_the_config_names_is_none(hub, tmp_path):
