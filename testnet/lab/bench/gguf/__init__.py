@@ -1,0 +1,4 @@
+"""GGUF files in AIOS and in llama.cpp. `parts` measures, and `files` makes the files.
+
+A `contender` is a process with one engine: `ours` or the `peer`.
+"""
