@@ -14,6 +14,7 @@ from testnet.lab.bench.api import (
     PrivatePart,
     StudyPart,
     TrainWork,
+    TransformerPart,
     TreesPart,
 )
 
@@ -72,6 +73,16 @@ def _check_plot(plot: Path | None) -> Path | None:
 def _check_further(given: Mapping[str, Any]) -> None:
     if TreesPart.FURTHER in given.get("part", ()) and "further" not in given:
         raise typer.BadParameter("the part `further` needs --further", param_hint="--part")
+
+
+def _check_transformer(given: Mapping[str, Any]) -> None:
+    if "part" not in given or TransformerPart.SAFETENSORS in given["part"]:
+        if "data" not in given:
+            raise typer.BadParameter("the part `safetensors` needs it", param_hint="--data")
+    elif models := sorted(given.keys() & {"encoder", "decoder"}):
+        raise typer.BadParameter(
+            "only the part `safetensors` takes it", param_hint=f"--{models[0]}"
+        )
 
 
 def _check_batch_data(given: Mapping[str, Any]) -> None:
@@ -232,11 +243,13 @@ BENCHES: Final = {
         _ENVIRONMENTS,
     ),
     "transformer": Bench(
-        "learning.transformer",
-        "the exact pass of pretrained models, beside PyTorch",
-        _BANKING,
+        "learning.transformer_parts",
+        "the exact pass of pretrained models, beside PyTorch or llama.cpp",
+        _option("data", Path, "Has the folder banking77. The parts for GGUF need none."),
+        _option("part", list[TransformerPart], "Default: safetensors. Repeat it for several."),
         _ENCODER,
         _option("decoder", str, "Default: SmolLM2-135M-Instruct.", metavar="MODEL"),
+        check=_check_transformer,
     ),
     "batch": Bench(
         "batch.parts",

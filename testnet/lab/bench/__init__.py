@@ -10,7 +10,7 @@ The folders: `network` (running nodes), `ledger` (one process), `learning`, `pri
 `hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time
 and memory), `machine` and `environments` (where the peers are installed). `start` times whole
 commands, `batch` times batch jobs, `fit` training jobs, and `study` compares studies with the
-statistics of pooled rows.
+statistics of pooled rows. `gguf` compares language models with llama.cpp.
 """
 
 from enum import StrEnum
@@ -44,6 +44,14 @@ class TreesPart(StrEnum):
     EPSILON = "epsilon"
     PACE = "pace"
     SPEED = "speed"
+
+
+class TransformerPart(StrEnum):
+    """What `aios bench transformer` can measure."""
+
+    SAFETENSORS = "safetensors"
+    GGUF = "gguf"
+    GGUF_LARGE = "gguf-large"
 
 
 class ImagesPart(StrEnum):

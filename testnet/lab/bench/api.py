@@ -14,6 +14,7 @@ from testnet.lab.bench import (
     PrivatePart,
     StudyPart,
     TrainWork,
+    TransformerPart,
     TreesPart,
 )
 

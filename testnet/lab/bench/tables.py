@@ -17,10 +17,10 @@ def figures_table(figures: Mapping[str, float], peers: Mapping[str, float]) -> T
     measured = [next((s for s in suffixes if key.endswith(s)), None) for key in peers]
     names = sorted({key.removesuffix(s) for key, s in zip(peers, measured, strict=True) if s})
     table = Table()
-    table.add_column("figure")
+    table.add_column("figure", overflow="fold")
     table.add_column("AIOS", justify="right")
     for peer in names:
-        table.add_column(peer, justify="right")
+        table.add_column(peer, justify="right", overflow="fold")
     for key, value in figures.items():
         beside = [_number(peers.get(f"{peer}_{key}")) for peer in names]
         table.add_row(key, _number(value), *beside)

@@ -60,9 +60,7 @@ def measure(
     """Returns (figures, peers). data: has the folder banking77."""
     import_extra("transformers", "transformers").logging.disable_progress_bar()
     import_extra().set_num_threads(1)
-    with open_table(data / "banking77" / "test.csv", TableOptions(), report) as loaded:
-        questions = loaded.table["text"].to_pylist()
-    texts = questions[:: max(1, len(questions) // TEXTS)][:TEXTS]
+    texts = read_questions(data, report)
     report("getting the models")
     pair = open_pretrained(encoder), open_pretrained(decoder)
     figures, peers = name_instructions()
@@ -78,6 +76,13 @@ def measure(
     hashes = [fingerprint(*pair), fingerprint(*pair, is_alone=True)]
     hashes += [fingerprint_with(setting, __name__, *pair) for setting in SETTINGS]
     return figures | {"hash_settings": len(hashes), "distinct_hashes": len(set(hashes))}, peers
+
+
+def read_questions(data: Path, report: Callable[[str], None]) -> list[str]:
+    """An even sample of the questions of banking77."""
+    with open_table(data / "banking77" / "test.csv", TableOptions(), report) as loaded:
+        questions: list[str] = loaded.table["text"].to_pylist()
+    return questions[:: max(1, len(questions) // TEXTS)][:TEXTS]
 
 
 def fingerprint(
