@@ -1,7 +1,8 @@
 """Quantized weights in the order in which a product reads them. They take no more than in a file.
 
 A *panel* has eight outputs, one for each lane of a vector. Their bytes are interleaved four at a
-time, so that a vector holds the same *word* of eight blocks.
+time, so that a vector holds the same *word* of eight blocks. The words of a block are dealt out to
+four *streams* that lie far apart, because a core reads several streams much faster than one.
 """
 
 from dataclasses import dataclass
@@ -15,13 +16,14 @@ from compute.exact.quantize import Float32s, Int64s
 from compute.exact.quantized.blocks import Blocks, BlockType, dequantize
 
 PANEL_OUTPUTS: Final = 8
+STREAMS: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
 class QuantizedMatrix:
     kind: BlockType
     words: npt.NDArray[np.uint32]
-    """All of a block but its factors: (panels, blocks of a row, words, PANEL_OUTPUTS)."""
+    """All but the factors, stream after stream. Word n of a block is in stream n mod STREAMS."""
     factors: npt.NDArray[np.float16]
     """(panels, blocks of a row, 1 or 2, PANEL_OUTPUTS)."""
     shape: tuple[int, int]
@@ -30,12 +32,19 @@ class QuantizedMatrix:
     @classmethod
     def of(cls, kind: BlockType, matrix: Blocks, allocate: Allocate = aligned) -> Self:
         """Lay out the blocks of a file: (outputs, blocks of a row)."""
+        from compute.exact.quantized.interleaving import interleave  # It loads Numba.
+
         outputs, blocks = matrix.shape
         if lacking := -outputs % PANEL_OUTPUTS:
             matrix = np.concatenate([matrix, np.zeros((lacking, blocks), kind.dtype)])
-        words = _interleave(_words_of(kind, np.ascontiguousarray(matrix)), allocate)
-        factors = _interleave(matrix["factors"], allocate)
-        return cls(kind, words, factors, (blocks * kind.weights, outputs))
+        words = _by_panel(_words_of(kind, np.ascontiguousarray(matrix)))
+        factors = _by_panel(matrix["factors"])
+        room = allocate((words.size,), np.uint32), allocate(factors.shape, np.float16)
+        packed = cls(kind, *room, (blocks * kind.weights, outputs))
+        packed.factors[:] = factors
+        for number, stream in enumerate(packed._streams()):
+            interleave(stream, words[:, :, number::STREAMS])
+        return packed
 
     @property
     def type_name(self) -> str:
@@ -44,8 +53,10 @@ class QuantizedMatrix:
     def blocks(self, outputs: Int64s) -> Blocks:
         """Restore the file's blocks of these outputs."""
         panel, lane = np.divmod(outputs, PANEL_OUTPUTS)
-        matrix = np.empty((len(outputs), self.words.shape[1]), self.kind.dtype)
-        _words_of(self.kind, matrix)[:] = self.words[panel, :, :, lane]
+        matrix = np.empty((len(outputs), self.factors.shape[1]), self.kind.dtype)
+        words = _words_of(self.kind, matrix)
+        for number, stream in enumerate(self._streams()):
+            words[:, :, number::STREAMS] = stream[panel, :, :, lane]
         matrix["factors"] = self.factors[panel, :, :, lane]
         return matrix
 
@@ -53,21 +64,26 @@ class QuantizedMatrix:
         """As `Packed.columns`."""
         return dequantize(self.kind, self.blocks(numbers))
 
+    def _streams(self) -> list[npt.NDArray[np.uint32]]:
+        """Each is a view of (panels, blocks of a row, its words, PANEL_OUTPUTS)."""
+        panels, blocks = self.factors.shape[:2]
+        ends = np.cumsum(count_words(self.kind)) * panels * blocks * PANEL_OUTPUTS
+        streams = np.split(self.words, ends[:-1])
+        return [stream.reshape(panels, blocks, -1, PANEL_OUTPUTS) for stream in streams]
 
-def count_words(kind: BlockType) -> int:
-    """Count the words of a block."""
-    return (kind.dtype.itemsize - kind.dtype["factors"].itemsize) // 4
+
+def count_words(kind: BlockType) -> list[int]:
+    """Count the words that a block has in each stream."""
+    words = (kind.dtype.itemsize - kind.dtype["factors"].itemsize) // 4
+    return [len(range(stream, words, STREAMS)) for stream in range(STREAMS)]
 
 
 def _words_of(kind: BlockType, matrix: Blocks) -> npt.NDArray[np.uint32]:
     """A view. The factors are the first or the last field of a block."""
     start = kind.dtype[0].itemsize if kind.dtype[0] == kind.dtype["factors"] else 0
     raw = matrix[:, :, np.newaxis].view(np.uint8)
-    return raw[:, :, start : start + 4 * count_words(kind)].view(np.uint32)
+    return raw[:, :, start : start + 4 * sum(count_words(kind))].view(np.uint32)
 
 
-def _interleave(values: npt.NDArray[Any], allocate: Allocate) -> npt.NDArray[Any]:
-    by_panel = values.reshape(-1, PANEL_OUTPUTS, *values.shape[1:]).transpose(0, 2, 3, 1)
-    panels = allocate(by_panel.shape, values.dtype)
-    panels[:] = by_panel
-    return panels
+def _by_panel(values: npt.NDArray[Any]) -> npt.NDArray[Any]:
+    return values.reshape(-1, PANEL_OUTPUTS, *values.shape[1:]).transpose(0, 2, 3, 1)

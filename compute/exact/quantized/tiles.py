@@ -27,7 +27,7 @@ from compute.exact.float32.kernels import CACHE_LINE_BYTES
 from compute.exact.quantized.activations import RoundedBlock
 from compute.exact.quantized.blocks import BlockType
 from compute.exact.quantized.codes import DECODINGS, ChainWeights
-from compute.exact.quantized.matrix import PANEL_OUTPUTS, count_words
+from compute.exact.quantized.matrix import PANEL_OUTPUTS, STREAMS, count_words
 from compute.exact.quantized.words import (
     BYTES,
     HAS_AVX2,
@@ -40,9 +40,8 @@ from compute.exact.quantized.words import (
 )
 
 TILE_ROWS: Final = 32
-_AHEAD_BYTES: Final = 3072
-"""Words are fetched so far ahead."""
-_FACTORS_AHEAD_BYTES: Final = 512
+_AHEAD_BYTES: Final = 768
+"""Each stream is fetched so far ahead."""
 _VECTOR_BYTES: Final = 4 * PANEL_OUTPUTS
 _FLOATS: Final = ir.VectorType(FLOAT32, PANEL_OUTPUTS)
 
@@ -51,9 +50,9 @@ def write_product(kind: BlockType, code: Code, y: Array, bias: Array, *numbers: 
     """Write the code that calculates the columns of one panel in y = bias + x · matrix.
 
     numbers: the addresses of the rounded x, and of the matrix's words and factors; the blocks of a
-    row; and the panel. y has up to TILE_ROWS rows.
+    row; the number of panels; and this panel. y has up to TILE_ROWS rows.
     """
-    inputs, words, factors, blocks, panel = (Int(code, number) for number in numbers)
+    inputs, words, factors, blocks, panels, panel = (Int(code, number) for number in numbers)
     column = (panel * PANEL_OUTPUTS).value
     count = code.sub(y.shape[1], column)
     # A single row gets code of its own, in which the sums stay in registers.
@@ -64,7 +63,8 @@ def write_product(kind: BlockType, code: Code, y: Array, bias: Array, *numbers: 
                 with rows.times() as row:
                     totals[row] = _FLOATS(None)
                 with blocks.times() as number:
-                    weights = _PanelBlock(kind, words, factors, panel * blocks + number)
+                    place = panel * blocks + number
+                    weights = _PanelBlock(kind, words, factors, place, panels * blocks)
                     _add_block(totals, sums, RoundedBlock(kind, inputs, rows, number), weights)
                 start = load(code, bias.at(column), PANEL_OUTPUTS, count)
                 with rows.times() as row:
@@ -87,13 +87,22 @@ class _RowVariables:
 class _PanelBlock:
     """One block of each output of a panel."""
 
-    def __init__(self, kind: BlockType, words: Int, factors: Int, number: Int) -> None:
-        self._code, self._size = words.code, count_words(kind) * _VECTOR_BYTES
-        self._words = words + number * self._size
+    def __init__(self, kind: BlockType, words: Int, factors: Int, number: Int, count: Int) -> None:
+        """Find the one with this number, among so many in the whole matrix."""
+        self._code, sizes = words.code, [own * _VECTOR_BYTES for own in count_words(kind)]
+        self._streams = [
+            words + count * sum(sizes[:stream]) + number * size for stream, size in enumerate(sizes)
+        ]
+        self._lines = [
+            (start, line)
+            for line in range(0, max(sizes), CACHE_LINE_BYTES)
+            for start, size in zip(self._streams, sizes, strict=True)
+            if line < size
+        ]
         self._factors = factors + number * (kind.dtype["factors"].itemsize * PANEL_OUTPUTS)
 
     def word(self, number: int) -> Int:
-        return (self._words + number * _VECTOR_BYTES).load(WORDS)
+        return (self._streams[number % STREAMS] + number // STREAMS * _VECTOR_BYTES).load(WORDS)
 
     def factor(self, number: int) -> Value:
         place = self._factors + 2 * PANEL_OUTPUTS * number
@@ -101,11 +110,11 @@ class _PanelBlock:
 
     def fetch_ahead(self, piece: int, pieces: int) -> None:
         """Each piece asks for its share of the cache lines of a later block."""
-        for line in range(0, self._size, CACHE_LINE_BYTES):
-            if line * pieces // self._size == piece:
-                prefetch(self._code, (self._words + (line + _AHEAD_BYTES)).pointer())
+        for number, (start, line) in enumerate(self._lines):
+            if number * pieces // len(self._lines) == piece:
+                prefetch(self._code, (start + (line + _AHEAD_BYTES)).pointer())
         if piece == 0:
-            prefetch(self._code, (self._factors + _FACTORS_AHEAD_BYTES).pointer())
+            prefetch(self._code, (self._factors + _AHEAD_BYTES).pointer())
 
 
 def _add_block(

@@ -63,6 +63,6 @@ def quantized_product(kind: BlockType) -> Task:
         inputs = step.rounded + band * op.band_rows * op.x_width * INPUT_BYTES_MAX
         panels, blocks = -(-op.y_width // PANEL_OUTPUTS), op.x_width // block_weights
         for panel in range(panels * part // op.parts, panels * (part + 1) // op.parts):
-            multiply_panel(y, bias, inputs, op.weights, op.factors, blocks, panel)
+            multiply_panel(y, bias, inputs, op.weights, op.factors, blocks, panels, panel)
 
     return Task(multiply, kind.name)
