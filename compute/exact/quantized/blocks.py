@@ -49,7 +49,8 @@ def _fields(packed: Integers, bits: int, run: int) -> Integers:
     """Split bytes into fields. A run of bytes gives all its lowest fields, then the next ones."""
     runs = packed.astype(np.int32).reshape(len(packed), -1, 1, run)
     shifts = np.arange(0, 8, bits, dtype=np.int32)[:, np.newaxis]
-    return ((runs >> shifts) & (2**bits - 1)).reshape(len(packed), -1)
+    fields: Integers = (runs >> shifts) & (2**bits - 1)
+    return fields.reshape(len(packed), -1)
 
 
 def _q4_0(blocks: Blocks) -> list[Integers]:

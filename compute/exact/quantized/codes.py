@@ -46,7 +46,7 @@ class Decoding(NamedTuple):
 
 def _bits(word: Int, first: int, count: int) -> Int:
     """So many bits of each byte."""
-    return (word >> first) & (2**count - 1) * _EACH_BYTE
+    return (word >> first) & ((1 << count) - 1) * _EACH_BYTE
 
 
 def _one(word: Word, _piece: int) -> Int:

@@ -42,7 +42,7 @@ def float_product(type_name: str) -> Task:
 
 @cache
 def rounding(kind: BlockType) -> Task:
-    """Make the task that rounds x for the `quantized_product` that follows it."""
+    """Make the task that rounds x for each `quantized_product` of this type that follows."""
     round_band = written()(partial(write_rounding, kind))
 
     def round_inputs(op: Operation, step: Step, band: int, _part: int) -> None:

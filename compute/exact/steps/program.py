@@ -45,7 +45,7 @@ class Program:
         """
         count = len(inputs[0])
         are_covered = sum(piece.length for piece in pieces) == count
-        invariant(are_covered or self.operations["band_rows"].all(), "each row has a cache")
+        invariant(are_covered or 0 not in self.operations["band_rows"], "each row has a cache")
         result = np.empty((count, self.result.stop - self.result.start), np.float32)
         room = aligned((min(count, STEP_ROWS), _spread_width(self.width)))
         for first in range(0, count, STEP_ROWS):

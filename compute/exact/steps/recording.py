@@ -81,7 +81,13 @@ class Recorder:
         if bias is None:
             bias = self._zeros.setdefault(width, np.zeros(width, np.float32))
         invariant(bias.shape == (width,), "each output has a bias")
+        rounded_for = None
         for part in parts:
+            if isinstance(part, QuantizedMatrix) and part.kind != rounded_for:
+                rounded_for = part.kind
+                self._record(
+                    products.rounding(part.kind), _Columns.of(y), _Columns.of(x), TILE_ROWS
+                )
             columns = slice(first, first + part.shape[1])
             self._multiply(_Columns.of(y, columns), _Columns.of(x), part, bias=bias[columns])
             first = columns.stop
@@ -142,7 +148,6 @@ class Recorder:
         invariant(matrix.shape == (x.width, y.width), "the factors fit each other")
         self._row_work += x.width * y.width
         if isinstance(matrix, QuantizedMatrix):
-            self._record(products.rounding(matrix.kind), y, x, TILE_ROWS)
             parts = -(-matrix.words.nbytes // (_PART_BYTES * _PARTS_UNIT)) * _PARTS_UNIT
             fields |= {"weights": matrix.words, "factors": matrix.factors}
             self._record(products.quantized_product(matrix.kind), y, x, TILE_ROWS, parts, **fields)

@@ -8,7 +8,7 @@ as some columns or a head. No two of its tasks write the same value.
 from collections.abc import Callable
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias, cast
 
 import numba
 import numpy as np
@@ -84,7 +84,7 @@ class Task:
 
     @cached_property
     def address(self) -> int:
-        self._dispatcher: Any = compiled(self._function, hash_step_sources(), _nrt=False)
+        self._dispatcher = cast(Any, compiled(self._function, hash_step_sources(), _nrt=False))
         signature = numba.from_dtype(OPERATION), numba.from_dtype(STEP), types.int64, types.int64
         self._dispatcher.compile(signature)
         return int(types.CompileResultWAP(self._dispatcher.overloads[signature]).address)

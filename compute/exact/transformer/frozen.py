@@ -82,11 +82,10 @@ class FrozenReader:
         matrices, places = read_matrices(self.tensors, names)
         parts: list[FrozenMatrix] = []
         for kind, run in groupby(matrices, block_type_of):
-            weights = stack(list(run))
-            if kind is None:
-                parts.append(self.kernels.pack(weights.T, self._arena.allocate))
+            if kind is None:  # The bits of a gradient depend on their being one matrix.
+                parts.append(self.kernels.pack(stack(list(run)).T, self._arena.allocate))
             else:
-                parts.append(QuantizedMatrix.of(kind, weights, self._arena.allocate))
+                parts += [QuantizedMatrix.of(kind, own, self._arena.allocate) for own in run]
         self.type_names.update(part.type_name for part in parts)
         bias = np.concatenate([self.array(f"{name}.bias") for name in names]) if has_bias else None
         return FrozenLinear(parts, bias, places)

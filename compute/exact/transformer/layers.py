@@ -61,7 +61,7 @@ def stack(parts: Sequence[npt.NDArray[Any]]) -> npt.NDArray[Any]:
         return parts[0]
     if any(part.dtype != parts[0].dtype for part in parts):
         return np.concatenate(parts, dtype=np.float32)
-    # numpy copies bytes much faster than bfloat16 or blocks.
+    # numpy copies bytes much faster than bfloat16.
     raw = [np.ascontiguousarray(part).view(np.uint8) for part in parts]
     return np.concatenate(raw).view(parts[0].dtype)
 
