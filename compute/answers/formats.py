@@ -133,7 +133,7 @@ def open_model(name: str, use: ModelUse) -> OpenedModel:
     format = recognize_format(name) or DEFAULT_FORMAT
     entry = find_format(format)
     if use.skill is not None and use.skill not in entry.skills:
-        raise cannot(use.skill)
+        raise cannot(use.skill, format)
     model: OpenedModel = load_code(entry.code).open(name, use)
     return replace(model, format=format)
 
@@ -149,6 +149,7 @@ def load_spec(
     return replace(model, format=engine.format, version=engine.format_version)
 
 
-def cannot(skill: Skill) -> Invalid:
+def cannot(skill: Skill, format: str = "") -> Invalid:
     """Make the error for a model that lacks a skill."""
-    return Invalid("pretrained_misfit", f"this model cannot {skill.name.lower()}")
+    subject = "a GGUF file only writes text, and" if format == "gguf" else "this model"
+    return Invalid("pretrained_misfit", f"{subject} cannot {skill.name.lower()}")

@@ -17,7 +17,7 @@ from compute.pretrained.embedding import embedding_rule
 from compute.pretrained.files import open_pretrained
 from compute.pretrained.gguf.names import is_gguf_name
 from compute.pretrained.heads import CROSS_ENCODER
-from compute.pretrained.model import CheckModel, Pretrained
+from compute.pretrained.model import CheckModel, Pretrained, watching_loads
 from compute.pretrained.pairs import EncodedPair
 from compute.pretrained.room import memory_bytes
 from compute.pretrained.template import ChatMessage

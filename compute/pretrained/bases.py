@@ -70,7 +70,7 @@ def find_base(
     pretrained = find_opened(wanted, folders if allowed is None else (), on_progress)
     if pretrained is None and allowed is None and wanted.name:
         pretrained = open_base(wanted.name, on_progress, wanted.parameters)
-    elif pretrained is None and allowed and replace(accept_bases(allowed), ids=()).covers(wanted):
+    elif pretrained is None and allowed and _may_download(wanted, allowed):
         # Not the task's commit: anybody can add one to a repository, by a pull request.
         pretrained = open_base(wanted.title, on_progress, wanted.parameters)
     if pretrained is None:
@@ -107,6 +107,12 @@ def _is_allowed(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
     """Also by a former id for which the statement to the chain has no room."""
     named = (open_base(name).with_id(wanted.id) for name in allowed.models)
     return accept_bases(allowed).covers(wanted) or any(named)
+
+
+def _may_download(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
+    """A stranger chooses the name, so it must not lead to a file of this machine."""
+    is_owned = replace(accept_bases(allowed), ids=()).covers(wanted)
+    return is_owned and not os.path.isfile(wanted.title)
 
 
 def _opened(wanted: PretrainedBase) -> list[Pretrained]:

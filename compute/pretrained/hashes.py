@@ -2,7 +2,8 @@
 
 A remembered hash counts while the file has the same *stamp*. Programs can set the time of a file's
 content, but not that of its inode. Both move in ticks, so a write within the tick of the last one
-leaves no trace. Hashing therefore begins only when that tick is over.
+leaves no trace. Hashing therefore begins only when that tick is over. Some disks, such as
+reproducible images, have no true times, so the stamp also covers samples of the content.
 """
 
 import hashlib
@@ -31,6 +32,8 @@ SKEW_S_MAX: Final = 3600
 """So far the clock of a network disk may be behind ours."""
 NOTE_DIGITS: Final = 4
 """Of a note's name. That bounds the number of notes: files with the same digits share one."""
+SAMPLES: Final = 64
+SAMPLE_BYTES: Final = 4096
 _DIGEST_CHARS: Final = 64
 
 
@@ -40,6 +43,7 @@ class _Stamp(NamedTuple):
     size: int
     modified_ns: int
     changed_ns: int
+    samples: bytes
 
 
 _NOTES: Final[dict[str, bytes]] = {}
@@ -112,9 +116,13 @@ def sized_step(what: str, size: int) -> str:
 
 
 def _stamp_of(path: Path) -> _Stamp:
-    status = path.stat()
+    status, samples = path.stat(), hashlib.sha256()
+    with path.open("rb") as file:
+        for number in range(SAMPLES):
+            file.seek(status.st_size * number // SAMPLES)
+            samples.update(file.read(SAMPLE_BYTES))
     times = status.st_mtime_ns, status.st_ctime_ns
-    return _Stamp(status.st_dev, status.st_ino, status.st_size, *times)
+    return _Stamp(status.st_dev, status.st_ino, status.st_size, *times, samples.digest())
 
 
 def _recall(stamp: _Stamp) -> str | None:

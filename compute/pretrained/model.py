@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
@@ -49,6 +50,7 @@ SHARDS_MAX: Final = 256
 SHARD: Final = re.compile(r"\w[\w.-]{0,100}\.safetensors", re.ASCII)
 LOGGED_SHARES: Final = 4
 """So often a long loading writes to the log, where servers show their progress."""
+_WATCHER: Final = ContextVar[OnStep]("watcher", default=quietly)
 
 log = logging.getLogger(__name__)
 
@@ -282,6 +284,7 @@ class Pretrained:
         """Read tensors from files that still have the hashes of `id`. Raises as `load`."""
         size, done, files = self.weights_bytes, 0, self.weights
         check_memory(size)
+        on_progress = _WATCHER.get() if on_progress is quietly else on_progress
         step = sized_step("loading the model", size)
 
         def read(name: str) -> Any:
@@ -303,6 +306,16 @@ class Pretrained:
             tensors = self.format.reader(self, head or {})
             on_progress(step, 0)
             yield read
+
+
+@contextmanager
+def watching_loads(on_progress: OnStep) -> Iterator[None]:
+    """Report the loading of weights by this thread, also inside engines, which take no listener."""
+    token = _WATCHER.set(on_progress)
+    try:
+        yield
+    finally:
+        _WATCHER.reset(token)
 
 
 def existing_file(folder: Path, file: str) -> Path | None:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import ssl
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -49,6 +50,14 @@ from p2p_aios.sdk.outbound import blame_proxy, httpx_options
 from p2p_aios.types.answers import ANSWER_VERSION, Skill
 
 CONNECT_S_MAX: Final = 10
+SILENCE_S_MAX: Final = 86_400
+"""Before a free answer. A large model can need hours for a prompt, or for another caller's."""
+_PROBING: Final = [(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)] + [
+    (socket.IPPROTO_TCP, getattr(socket, name), 60)
+    for name in ("TCP_KEEPIDLE", "TCP_KEEPALIVE", "TCP_KEEPINTVL")  # The second is of macOS.
+    if hasattr(socket, name)
+]
+"""A probe each minute finds a lost hub, and keeps routers from forgetting a silent connection."""
 _JSON: Final = {"content-type": "application/json"}
 _ABSENT: Final[Json] = {
     **dict.fromkeys(("messages", "prompt", "logprobs", "truncate", "schema")),
@@ -99,7 +108,8 @@ class HubClient:
             | ({b"authorization": bearer} if bearer else {})
             | ({DEPTH_HEADER.encode(): b"%d" % depth} if depth else {}),
             timeout=httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
-            **httpx_options(self.url),
+            transport=httpx.AsyncHTTPTransport(socket_options=_PROBING, **httpx_options(self.url)),
+            trust_env=False,
         )
 
     async def __aenter__(self) -> "HubClient":
@@ -230,7 +240,11 @@ class HubClient:
 
         headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.GGUF_VERSION)}
         headers[ANSWERS_HEADER] = str(self._answers)
-        async with self._open("POST", _path_of(name), content=body, headers=headers) as response:
+        wait_s = ANSWER_S_MAX if SIGNATURE_HEADER in headers else SILENCE_S_MAX
+        timeout = httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX, read=wait_s)
+        async with self._open(
+            "POST", _path_of(name), content=body, headers=headers, timeout=timeout
+        ) as response:
             last = await self._read(response, None if on_text is None else tell)
         result = _parse(last)
         if "error" in result:

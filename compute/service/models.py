@@ -86,7 +86,7 @@ class ServedModels:
             if name in (listed, short_name(listed)):
                 return listed
         if (owned := _OWNED.fullmatch(name)) and owned[1] in self._allowed.owners:
-            return name
+            return None if os.path.isfile(name) else name  # It would open as a GGUF file.
         return None
 
     async def _export(self, number: int) -> str:

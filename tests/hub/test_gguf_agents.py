@@ -2,12 +2,14 @@
 
 import json
 import shutil
+import socket
 from dataclasses import replace
 from pathlib import Path
 
 import httpx
 import mcp
 import pytest
+import trio
 
 from compute.answers.api import read_steps
 from compute.answers.receipts import parse_receipt, read_receipt
@@ -188,3 +190,21 @@ async def test_a_question_may_be_longer_than_a_dispute(monkeypatch):
 async def test_it_cannot_be_registered():
     with pytest.raises(Invalid, match=r"format gguf.*cannot be registered"):
         await draft_agent(None, ALICE, FILE, "http://127.0.0.1", bond=1)
+
+
+def test_a_caller_outwaits_a_silent_hub_and_probes_the_connection(serve):
+    async def note(response):
+        own = response.extensions["network_stream"].get_extra_info("socket")
+        is_probed = own.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        waits.append((response.request.extensions["timeout"]["read"], bool(is_probed)))
+
+    async def call(url):
+        async with HubClient(url) as client:
+            client._http.event_hooks = {"response": [note]}
+            await client.describe(NAME)
+            await client.ask(NAME, "a", SHORT)
+
+    waits = []
+    with serve(FILE) as url:
+        trio.run(call, url)
+    assert waits == [(900, True), (86_400, True)]

@@ -12,6 +12,7 @@ from compute.batch.calculating import answer_rows
 from compute.contributor.log.listing import read_entries
 from compute.contributor.standalone import unpaid_parts
 from compute.contributor.standalone.sending import TransactionSender
+from compute.verify.batch_audit import check_accusation
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
@@ -20,6 +21,7 @@ from p2p_aios.ledger.compute.confidential.records import contact_of
 from p2p_aios.ledger.compute.presence import absence_of
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work import hand_backs, part_disputes
+from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.sdk import transit
 from p2p_aios.storage.objects.part_keys import PartKey
 from p2p_aios.types.compute import RetireWorker
@@ -211,6 +213,19 @@ def test_a_validator_in_trouble_blames_no_worker(net, honest, monkeypatch, troub
         wait_until(lambda: len(tries) > 1 or part.stage is not CheckStage.DEMANDED)
         assert part.stage is CheckStage.DEMANDED
         net.act(part.buyer, PayParts((part.id,)))
+
+
+def test_a_validator_without_the_memory_abstains_at_once(net, honest, monkeypatch):
+    async def ask(request, _answer, inputs, _time_s):
+        asked.append(request)
+        return check_accusation(request, [await inputs.load(cid) for cid in inputs.cids])
+
+    part, asked = HandPart(net, honest).delivered(), []
+    monkeypatch.setattr(Calculator, "ask", staticmethod(ask))
+    monkeypatch.setattr("compute.batch.calculating.is_large", lambda _: True)
+    monkeypatch.setattr("p2p_aios.system.memory.free_bytes", lambda: 0)
+    assert (part.accuse(0).ending(), len(asked)) == (UNDECIDED, 1)
+    await_line(net, f"{part.id.hex()} cannot be decided here: memory_exhausted")
 
 
 def test_only_the_false_row_convicts(net):

@@ -144,7 +144,8 @@ def _read_outline(
     stored = GgufFormat(match_tensors(sizes, tensors))
     check_parameters(sizes.parameters, parameters_max)
     check_memory(sum(tensor.size for tensor in tensors.values()))
-    coder, hashes = read_coder(metadata, sizes.vocabulary), dict.fromkeys(headers, "")
+    coder = read_coder(metadata, sizes.vocabulary, sizes.context)
+    hashes = dict.fromkeys(headers, "")
     return Pretrained(folder, None, sizes, hashes, coder, tensors=(*stored.tensors,), format=stored)
 
 

@@ -91,6 +91,12 @@ class BytePairs:
                 tokens += [numbers[letter] for letter in piece if letter in numbers]
         return tokens
 
+    def count_least(self, word: str) -> int:
+        """Bound the number of a word's tokens from below, without merging."""
+        letters = word.encode().decode("latin-1").translate(_LETTER_OF)
+        kept = sum(map(self._numbers.__contains__, letters))
+        return kept // _longest_token(self._numbers, letters)
+
 
 class SentencePieces:
     """Joins characters to the tokens with the highest scores. Unknown ones become bytes."""
@@ -116,6 +122,15 @@ class SentencePieces:
             else:
                 tokens += [self._bytes[byte] for byte in piece.encode()]
         return tokens
+
+    def count_least(self, word: str) -> int:
+        """Bound the number of a word's tokens from below, without merging."""
+        return len(word) // _longest_token(self._numbers, word)
+
+
+def _longest_token(numbers: Mapping[str, int], letters: str) -> int:
+    """Measure the longest token that has no other letters than these."""
+    return max(map(len, filter(set(letters).issuperset, numbers)), default=1)
 
 
 def _merge(word: str, rank_of: Callable[[str], float | None], between: str) -> list[str]:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Final, NoReturn
 
-from compute.exact.transformer.architecture import unsupported
+from compute.exact.transformer.architecture import GGUF_CONTEXT_MAX, unsupported
 from compute.pretrained.config import malformed
 from compute.pretrained.gguf.token_list import (
     BYTE_NAME,
@@ -31,24 +31,30 @@ from compute.pretrained.gguf.token_merging import (
 )
 from compute.pretrained.template import ChatTemplate, is_text, read_source, read_token_names
 from compute.pretrained.text import BREAK, TextCoder, any_name, check_text, spell_byte_level
+from p2p_aios.errors import Invalid
 
 TEMPLATE_CHARS_MAX: Final = 1 << 18
+LONG_WORD_CHARS: Final = 1 << 14
+"""A longer word is merged only if it might fit the context: a million letters take seconds."""
 _SHOWN_CHARS: Final = 40
 
 
-def read_coder(metadata: Metadata, vocabulary: int) -> TextCoder:
+def read_coder(metadata: Metadata, vocabulary: int, context: int = GGUF_CONTEXT_MAX) -> TextCoder:
     """Make the coder of a file from its unchecked metadata.
 
     Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.
     """
     model = read_value(metadata, PREFIX + "model", "")
     if model == "llama":
-        return _GgufCoder(metadata, read_tokens(metadata, vocabulary, {"bos": 1, "eos": 2}), None)
+        tokens = read_tokens(metadata, vocabulary, {"bos": 1, "eos": 2})
+        return _GgufCoder(metadata, tokens, None, context)
     if model != "gpt2":
         raise _unknown("tokenizer", model, ("gpt2 (BPE)", "llama (SentencePiece)"))
     if (name := read_value(metadata, PREFIX + "pre", "")) not in PRE_TOKENIZERS:
         raise _unknown("pre-tokenizer", name, sorted(PRE_TOKENIZERS))
-    return _GgufCoder(metadata, read_tokens(metadata, vocabulary, {}), PRE_TOKENIZERS[name])
+    return _GgufCoder(
+        metadata, read_tokens(metadata, vocabulary, {}), PRE_TOKENIZERS[name], context
+    )
 
 
 class _GgufCoder(TextCoder):
@@ -57,9 +63,11 @@ class _GgufCoder(TextCoder):
     may_lack_tokens = False
     is_as_first = True
 
-    def __init__(self, metadata: Metadata, tokens: TokenList, rule: PreTokenizer | None) -> None:
+    def __init__(
+        self, metadata: Metadata, tokens: TokenList, rule: PreTokenizer | None, context: int
+    ) -> None:
         """Read the rest of the metadata. rule: None for SentencePiece."""
-        self._tokens, self.stops = tokens, tokens.stops
+        self._tokens, self.stops, self._context = tokens, tokens.stops, context
         self._template = _read_template(metadata, tokens)
         self._prepare_chats(read_value(metadata, "general.architecture", ""), tokens.controls)
         self._first = _read_border(metadata, tokens, "bos", rule is None or rule.adds_bos)
@@ -114,7 +122,7 @@ class _GgufCoder(TextCoder):
     def _encode(self, parts: Iterable[str], reads_names: bool = True) -> list[int]:
         """The tokens of one text. None reaches from one of its parts into the next."""
         names = self._added_name if reads_names else self._defined_name
-        encode_word, tokens = cache(self._merging.encode_word), []
+        encode_word, tokens = cache(self._encode_word), []
         space, stripped = self._space, ""
         for part in parts:
             for place, piece in enumerate(names.split(part)):
@@ -127,6 +135,13 @@ class _GgufCoder(TextCoder):
                         tokens += encode_word(word)
                     space = stripped = ""
         return tokens
+
+    def _encode_word(self, word: str) -> list[int]:
+        """Raises Invalid(`context_exceeded`)."""
+        if len(word) > LONG_WORD_CHARS and self._merging.count_least(word) > self._context:
+            why = f"a single word of the text has more than the {self._context:,} tokens that fit"
+            raise Invalid("context_exceeded", why)
+        return self._merging.encode_word(word)
 
     def decode_more(self, tokens: Sequence[int], told: int, is_end: bool) -> str:
         controls = self._tokens.controls

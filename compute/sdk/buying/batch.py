@@ -61,6 +61,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Unavailable, require
+from p2p_aios.ledger.compute.windows import is_large
 from p2p_aios.progress import OnStep, quietly
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
@@ -162,6 +163,11 @@ class FileBatch:
         output.require_place()
         self._read(is_sent=False)
         self._warn(*self._reading_notes)
+        if self._spool.count and is_large(self.task.spec.base):
+            from compute.pretrained.api import watching_loads  # Tables start sooner without it.
+
+            with watching_loads(self.on_step):
+                answer_rows(self.task.spec, self.task.blobs, (), None)
         written = output.write(calculate())
         self._close_output(self._record, written)
         return summarize(self._out, written, None)

@@ -104,3 +104,12 @@ def test_a_change_before_or_during_the_loading_is_noticed(tmp_path, write):
         change_quietly(path)
     with pytest.raises(Invalid, match=f"pretrained_malformed.*{path.name} has changed"):
         model.load(Decoder)
+
+
+def test_other_weights_are_noticed_on_a_disk_whose_times_stand_still(file, monkeypatch):
+    """As in two reproducible images, with two tunings of one model."""
+    status, stat, content = file.stat(), Path.stat, file.read_bytes()
+    monkeypatch.setattr(Path, "stat", lambda it, **how: status if it == file else stat(it, **how))
+    FileHasher().hash(file)
+    file.write_bytes(other := content[: len(content) // 2].ljust(len(content), b"\0"))
+    assert FileHasher().hash(file) == sha256(other).hexdigest()

@@ -1,17 +1,22 @@
 """GGUF files on this machine: what they calculate, and what is refused with its cause."""
 
+import json
 import shutil
 import subprocess
+from dataclasses import replace
 
 import gguf
 import numpy as np
 import pytest
 
+from compute.batch.api import choose_model
 from compute.exact.quantized.blocks import BLOCK_TYPES, dequantize
 from compute.exact.transformer.decoder import Decoder
 from compute.pretrained import bases
 from compute.pretrained.api import find_base, open_base
+from compute.sdk.batches import open_batch
 from compute.sdk.pretrained import Assistant, Embedder, open_pretrained
+from compute.service.models import ServedModels
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.pretrained.gguf_models import LLAMA, QWEN2, QWEN3, WIDE, write_gguf
@@ -173,3 +178,36 @@ def test_a_file_only_writes_text_and_only_in_version_3(path):
         plan(path, chats())
     with pytest.raises(Invalid, match="GGUF files do not run in version 2"):
         Assistant(path, arithmetic=2)
+
+
+@pytest.mark.parametrize("task", ["embed", "predict", "rerank"])
+def test_the_refusal_of_another_task_names_the_format(path, task):
+    with pytest.raises(Invalid, match="pretrained_misfit: a GGUF file only writes text"):
+        choose_model(task, write_gguf(path))
+
+
+def test_a_local_batch_shows_the_loading_before_its_rows(path, monkeypatch):
+    monkeypatch.setattr("p2p_aios.ledger.compute.windows.LARGE_PARAMETERS", 0)
+    body, told = {"messages": [{"role": "user", "content": "a"}], "max_tokens": 1}, []
+    (rows := path.with_name("in.jsonl")).write_text(json.dumps({"custom_id": "a", "body": body}))
+    with open_batch("chat", [rows], write_gguf(path), path.with_name("out.jsonl")) as batch:
+        batch.on_step = lambda step, share: told.append((step.split()[0], share))
+        batch.run_here(lambda done, _: told.append(("rows", done)))
+    assert told.index(("loading", 0)) < told.index(("loading", 1)) < told.index(("rows", 0))
+
+
+def test_a_word_far_beyond_the_context_is_not_merged(path, monkeypatch):
+    coder = open_pretrained(write_gguf(path)).coder
+    monkeypatch.delattr("compute.pretrained.gguf.token_merging._merge")
+    with pytest.raises(Invalid, match="context_exceeded"):
+        coder.encode_prompt("a" * 100_000)
+
+
+def test_an_allowed_owner_opens_no_file_of_this_machine(path, monkeypatch):
+    monkeypatch.chdir(path.parent)
+    name, allowed = "owner/private.gguf", AllowedBases(("owner/*",))
+    base = open_pretrained(write_gguf(path.parent / name)).base
+    with pytest.raises(Invalid, match="base_missing"):
+        find_base(replace(base, name=f"{name}@{'c' * 40}"), allowed)
+    with pytest.raises(Invalid, match="unknown_model"):
+        ServedModels(client=None, allowed=allowed, root=path.parent).resolve_base(name)

@@ -188,3 +188,15 @@ def test_each_mistyped_value_is_refused(name, value):
     for key in CASES[name]:
         with pytest.raises(Invalid, match=r"pretrained_(malformed|unsupported)"):
             read_coder(CASES[name] | {key: value}, len(CASES[name][G + "tokens"]))
+
+
+@both
+@pytest.mark.parametrize("piece", ["a", "ab", " ", "中", "😀", "\x04"])
+def test_a_long_word_is_refused_early_only_if_it_cannot_fit(name, piece):
+    names = ["gone" if own == "Ą" else own for own in CASES[name][G + "tokens"]]  # byte 4
+    metadata, word = metadata_of(name, tokens=names), piece * 20_000
+    tokens = coder_of(metadata).encode_prompt(word)
+    assert read_coder(metadata, len(names), len(tokens)).encode_prompt(word) == tokens
+    if len(tokens) > 1:
+        with pytest.raises(Invalid, match="context_exceeded"):
+            read_coder(metadata, len(names), len(tokens) // 20).encode_prompt(word)
