@@ -1,6 +1,6 @@
 """Warms a worker up before it registers, so that no part spends its window on that.
 
-After an installation, compiling the kernels takes about 40 s of a core. Later it takes a few
+After an installation, compiling the kernels takes about a minute of a core. Later it takes a few
 seconds to start the processes, and to load the libraries and the stored kernels.
 """
 
@@ -33,11 +33,14 @@ def _warm_actor() -> None:
     """The other actors of its machine, also those of trainings, then find the kernels on disk."""
     from compute.engines import FORMATS, load_code
     from compute.exact.transformer.known import checked_kernels
+    from compute.exact.transformer.known_steps import are_steps_right
     from compute.studies.registry import find_kind
 
     import_module("compute.batch.calculating")
     for entry in FORMATS.values():
         load_code(entry.code)
     checked_kernels()
+    for type_name in ("F32", "BF16"):  # Other types are rarer, and add only seconds.
+        are_steps_right(2, type_name)
     # Training jobs have the trees and linear models of studies.
     find_kind("train").rehearse(SimpleNamespace(model="auto"))

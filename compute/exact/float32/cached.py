@@ -1,5 +1,7 @@
 """The keys and values of one sequence, in the order in which attention reads them."""
 
+import mmap
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 import numpy as np
@@ -9,6 +11,8 @@ from compute.exact.float32.kernels import FLOAT_TYPES, aligned
 from compute.exact.quantize import Float32s
 
 BLOCK_TOKENS: Final = 64
+_HUGE_ROOM_MAX: Final = 512
+"""Huge pages are faster, but the first token touches them all, however short the text stays."""
 VALUES: Final = 0
 KEYS: Final = 1
 """They follow the values, because a vector may be read beyond the last value."""
@@ -30,7 +34,8 @@ class CachedHeads:
         self.layout, self.room = layout, cache_room(tokens)
         shape = layout.layers, layout.key_heads, 2, self.room * layout.head_width
         # Tiles also multiply unused keys, and would be slow if those were subnormal.
-        self.array = aligned(shape, FLOAT_TYPES[layout.type_name], np.zeros)
+        zeros = np.zeros if self.room <= _HUGE_ROOM_MAX else _zeros_in_small_pages
+        self.array = aligned(shape, FLOAT_TYPES[layout.type_name], zeros)
 
     def copy(self, length: int, tokens: int) -> "CachedHeads":
         """Copy the first `length` tokens, with room for so many in all."""
@@ -67,6 +72,16 @@ class CachedPiece(NamedTuple):
 def cache_room(tokens: int) -> int:
     """Round a number of tokens up to what a cache takes memory for."""
     return -(-tokens // BLOCK_TOKENS) * BLOCK_TOKENS
+
+
+def _zeros_in_small_pages(size: int, dtype: npt.DTypeLike) -> npt.NDArray[Any]:
+    try:
+        pages = mmap.mmap(-1, size * np.dtype(dtype).itemsize, mmap.MAP_PRIVATE)
+    except OSError as error:
+        raise MemoryError from error
+    with suppress(AttributeError, OSError):  # This system has no huge pages.
+        pages.madvise(mmap.MADV_NOHUGEPAGE)
+    return np.frombuffer(pages, dtype)
 
 
 def _as_rows(heads: npt.NDArray[Any]) -> Float32s:

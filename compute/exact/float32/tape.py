@@ -41,7 +41,7 @@ _Input = tuple[Node, Callable[[Float32s], Float32s]]
 
 
 class Operations(Protocol):
-    """What the layers of a decoder are written in. A `Tape` runs it, and a `Recorder` notes it."""
+    """What the layers of a network are written in. A `Tape` runs it, and a `Recorder` notes it."""
 
     def linear(self, x: Node, weight: Node) -> Node: ...
 
@@ -56,6 +56,8 @@ class Operations(Protocol):
     def norm(self, x: Node, gain: Float32s, bias: Float32s | None, epsilon: float) -> Node: ...
 
     def norm_heads(self, x: Node, columns: slice, gain: Float32s, epsilon: float) -> Node: ...
+
+    def gelu(self, x: Node) -> Node: ...
 
     def swiglu(self, x: Node) -> Node: ...
 

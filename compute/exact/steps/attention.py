@@ -1,4 +1,4 @@
-"""The two tasks of causal attention with a cache. A band is a span, and a part is a key head.
+"""The two tasks of attention with a cache. A band is a span, and a part is a key head.
 
 x has the queries, keys and values side by side. Tiles read the cache where it lies.
 """
@@ -32,7 +32,7 @@ SPAN_ROWS: Final = 24
 def remembering(type_name: str) -> Task:
     """Make the task that rotates queries and keys, and puts keys and values into the cache.
 
-    Its other input has the cosines and then the sines of each row's angles.
+    Its other input has the cosines and then the sines of each row's angles. An encoder has none.
     """
     view = VIEWERS[type_name]
 
@@ -40,9 +40,10 @@ def remembering(type_name: str) -> Task:
         _, x, turns = operands(op, step, band)
         span, width = view_spans(step.spans, (step.span_count,))[band], op.head_width
         group_width, key = op.y_width // op.parts, op.y_width + head * width
-        cos, sin = turns[:, : width // 2], turns[:, width // 2 : width]
-        rotate_rows(x[:, head * group_width : (head + 1) * group_width], cos, sin)
-        rotate_rows(x[:, key : key + width], cos, sin)
+        if not op.sees_all:
+            cos, sin = turns[:, : width // 2], turns[:, width // 2 : width]
+            rotate_rows(x[:, head * group_width : (head + 1) * group_width], cos, sin)
+            rotate_rows(x[:, key : key + width], cos, sin)
         held = view(span.cache, (op.layer + 1, op.parts, 2, span.room * width))[op.layer, head]
         for row in range(len(x)):
             place = span.place + row
@@ -66,6 +67,7 @@ def attending(type_name: str) -> Task:
         keys = view(span.cache, (*outer, blocks, width, BLOCK_TOKENS))[op.layer, head, KEYS]
         values = view(span.cache, (*outer, span.room, width))[op.layer, head, VALUES]
         group = op.y_width // op.parts // width
+        least, most = (span.end, span.end) if op.sees_all else (span.place + 1, span.place + len(y))
         # For one token, the heads of the group pose as rows, so that the cache is read once.
         is_grouped = len(y) == 1 and group <= SPAN_ROWS
         for number in range(1 if is_grouped else group):
@@ -74,7 +76,7 @@ def attending(type_name: str) -> Task:
             if is_grouped:
                 results = view_floats(_address_of(results), (group, width))
                 queries = view_floats(_address_of(queries), (group, width))
-            _attend(results, queries, keys, values[: span.place + len(y)], span.place + 1, step)
+            _attend(results, queries, keys, values[:most], least, step)
 
     return Task(attend, type_name)
 

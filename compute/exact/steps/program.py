@@ -12,13 +12,12 @@ from compute.exact.float32.compiled.products import ROOM_SHAPE
 from compute.exact.float32.kernels import CACHE_LINE_BYTES, aligned
 from compute.exact.quantize import Float32s
 from compute.exact.quantized.activations import INPUT_BYTES_MAX
+from compute.exact.steps import STEP_ROWS
 from compute.exact.steps.attention import SPAN_ROWS
 from compute.exact.steps.table import SPAN, STEP
 from compute.exact.steps.team import choose_threads, run_step
 from p2p_aios.errors import invariant
 
-STEP_ROWS: Final = 192
-"""More rows take several steps, so the states stay small."""
 LINE_COLUMNS: Final = CACHE_LINE_BYTES // 4
 _READING_ROWS: Final = 8
 """Fetching weights from memory takes about as long as multiplying so many rows by them."""
@@ -35,8 +34,8 @@ class Program:
     """Of the states, in which these are columns."""
     row_work: int
     """Multiplications with weights, for one row."""
-    constants: Sequence[npt.NDArray[Any]]
-    """It keeps the arrays alive whose addresses the operations have."""
+    constants: Sequence[object]
+    """It keeps the arrays and tasks alive whose addresses the operations have."""
 
     def run(self, inputs: Sequence[Float32s], pieces: Sequence[CachedPiece] = ()) -> Float32s:
         """Calculate the result. Raises as `check_modes`.
@@ -46,6 +45,7 @@ class Program:
         count = len(inputs[0])
         are_covered = sum(piece.length for piece in pieces) == count
         invariant(are_covered or 0 not in self.operations["band_rows"], "each row has a cache")
+        invariant(count <= STEP_ROWS or 1 not in self.operations["sees_all"], "a text is not cut")
         result = np.empty((count, self.result.stop - self.result.start), np.float32)
         room = aligned((min(count, STEP_ROWS), _spread_width(self.width)))
         for first in range(0, count, STEP_ROWS):
@@ -90,7 +90,7 @@ def _cut_spans(pieces: Sequence[CachedPiece], rows: slice) -> Iterator[tuple[int
         end, address = min(start + length, rows.stop), heads.array.ctypes.data
         for row in range(max(start, rows.start), end, SPAN_ROWS):
             count = min(SPAN_ROWS, end - row)
-            yield row - rows.start, count, place + row - start, address, heads.room
+            yield row - rows.start, count, place + row - start, place + length, address, heads.room
         start += length
 
 

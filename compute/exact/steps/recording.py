@@ -16,8 +16,8 @@ from compute.exact.float32.tape import FrozenMatrix, Node
 from compute.exact.quantize import Float32s
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.quantized.tiles import TILE_ROWS
-from compute.exact.steps import attention, products, rows
-from compute.exact.steps.program import LINE_COLUMNS, STEP_ROWS, Program
+from compute.exact.steps import STEP_ROWS, attention, products, rows
+from compute.exact.steps.program import LINE_COLUMNS, Program
 from compute.exact.steps.table import OPERATION, Task
 from p2p_aios.errors import invariant
 
@@ -46,7 +46,7 @@ class Recorder:
     def __init__(self) -> None:
         self._inputs: list[Node] = []
         self._operations: list[dict[str, Any]] = []
-        """The fields of each `OPERATION`, with arrays for addresses and `_Columns` for columns."""
+        """The fields of each `OPERATION`, with objects in place of addresses and columns."""
         self._zeros: dict[int, Float32s] = {}
         self._row_work = 0
 
@@ -58,16 +58,19 @@ class Recorder:
     def finish(self, result: Node) -> Program:
         """Make the program, and compile the tasks that no earlier one had."""
         starts, width = self._place_nodes(result)
-        table, constants = np.zeros(len(self._operations), OPERATION), []
+        table, constants = np.zeros(len(self._operations), OPERATION), list[object]()
         for record, fields in zip(table, self._operations, strict=True):
             for name, value in fields.items():
                 if isinstance(value, _Columns):
                     record[name] = starts[value.node] + value.first
+                elif isinstance(value, Task):
+                    constants.append(value)
+                    record[name] = value.address
                 elif isinstance(value, np.ndarray):
                     invariant(value.flags.c_contiguous, "an address says where all values are")
                     constants.append(value)
                     record[name] = value.ctypes.data
-                else:
+                elif value is not None:
                     record[name] = value
         ends = [slice(starts[own], starts[own] + _width(own)) for own in (*self._inputs, result)]
         return Program(table, ends[:-1], ends[-1], width, self._row_work, constants)
@@ -104,25 +107,30 @@ class Recorder:
         return y
 
     def norm(self, x: Node, gain: Float32s, bias: Float32s | None, epsilon: float) -> Node:
-        invariant(bias is None, "decoders have RMS norms")
         y = _empty(_width(x))
-        self._norm(_Columns.of(y), _Columns.of(x), gain, epsilon)
+        self._norm(_Columns.of(y), _Columns.of(x), gain, bias, epsilon)
         return y
 
     def norm_heads(self, x: Node, columns: slice, gain: Float32s, epsilon: float) -> Node:
         """It overwrites x, which nothing else may use."""
-        self._norm(_Columns.of(x, columns), _Columns.of(x, columns), gain, epsilon)
+        self._norm(_Columns.of(x, columns), _Columns.of(x, columns), gain, None, epsilon)
         return x
+
+    def gelu(self, x: Node) -> Node:
+        y = _empty(_width(x))
+        self._record(rows.gelu, _Columns.of(y), _Columns.of(x))
+        return y
 
     def swiglu(self, x: Node) -> Node:
         y = _empty(_width(x) // 2)
         self._record(rows.swiglu, _Columns.of(y), _Columns.of(x))
         return y
 
-    def attend(self, layout: CacheLayout, turns: Node, x: Node, layer: int) -> Node:
+    def attend(self, layout: CacheLayout, turns: Node | None, x: Node, layer: int) -> Node:
         """Rotate queries and keys, extend the caches, and attend to them.
 
-        turns: the cosines and then the sines of the angles. x: as in `Tape.attention`.
+        turns: the cosines and then the sines of the angles. None for an encoder, which rotates
+        nothing, and whose tokens also see later ones. x: as in `Tape.attention`.
         """
         key_width = layout.key_heads * layout.head_width
         invariant(_width(x) % key_width == 0 and layer < layout.layers, "the cache fits")
@@ -134,15 +142,21 @@ class Recorder:
                 _Columns.of(x),
                 band_rows=0,
                 parts=layout.key_heads,
-                other=_Columns.of(turns),
+                other=_Columns.of(turns) if turns else None,
+                sees_all=turns is None,
                 head_width=layout.head_width,
                 layer=layer,
             )
         return y
 
-    def _norm(self, y: _Columns, x: _Columns, gain: Float32s, epsilon: float) -> None:
+    def _norm(
+        self, y: _Columns, x: _Columns, gain: Float32s, bias: Float32s | None, epsilon: float
+    ) -> None:
         invariant(x.width % len(gain) == 0, "a row consists of whole heads")
-        self._record(rows.rms_norm, y, x, weights=gain, head_width=len(gain), epsilon=epsilon)
+        invariant(bias is None or bias.shape == gain.shape, "each value has a bias")
+        self._record(
+            rows.norm, y, x, weights=gain, bias=bias, head_width=len(gain), epsilon=epsilon
+        )
 
     def _multiply(self, y: _Columns, x: _Columns, matrix: FrozenMatrix, **fields: Any) -> None:
         invariant(matrix.shape == (x.width, y.width), "the factors fit each other")
@@ -165,7 +179,7 @@ class Recorder:
         parts: int = 1,
         **fields: Any,
     ) -> None:
-        fields |= {"task": task.address, "band_rows": band_rows, "parts": parts}
+        fields |= {"task": task, "band_rows": band_rows, "parts": parts}
         self._operations.append(fields | {"y": y, "y_width": y.width, "x": x, "x_width": x.width})
 
     def _place_nodes(self, result: Node) -> tuple[dict[Node, int], int]:

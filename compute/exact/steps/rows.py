@@ -1,6 +1,6 @@
 """The tasks that treat each row by itself."""
 
-from compute.exact.float32.compiled.rows import norm_rows, swiglu_rows
+from compute.exact.float32.compiled.rows import gelu_rows, norm_rows, swiglu_rows
 from compute.exact.float32.compiled.vectors import load, store
 from compute.exact.float32.kernels import CHAINS
 from compute.exact.steps.table import Operation, Step, Task, operands, view_floats
@@ -15,13 +15,20 @@ def add(op: Operation, step: Step, band: int, _part: int) -> None:
 
 
 @Task
-def rms_norm(op: Operation, step: Step, band: int, _part: int) -> None:
-    """Normalize each head by itself. The whole row may be one."""
+def norm(op: Operation, step: Step, band: int, _part: int) -> None:
+    """Normalize each head by itself. The whole row may be one. An RMS norm has no bias."""
     y, x, _ = operands(op, step, band)
     gain = view_floats(op.weights, (op.head_width,))
+    bias = view_floats(op.bias, (op.head_width,)) if op.bias else gain
     for first in range(0, op.y_width, op.head_width):
         head = slice(first, first + op.head_width)
-        norm_rows(y[:, head], x[:, head], gain, gain, False, op.epsilon)
+        norm_rows(y[:, head], x[:, head], gain, bias, op.bias != 0, op.epsilon)
+
+
+@Task
+def gelu(op: Operation, step: Step, band: int, _part: int) -> None:
+    y, x, _ = operands(op, step, band)
+    gelu_rows(y, x)
 
 
 @Task

@@ -38,6 +38,7 @@ OPERATION: Final = np.dtype(
         ("bias", "i8"),
         ("head_width", "i8"),
         ("layer", "i8"),
+        ("sees_all", "i8"),  # Whether attention is that of an encoder.
         ("epsilon", "f8"),
     ]
 )
@@ -46,6 +47,7 @@ SPAN: Final = np.dtype(
         ("row", "i8"),
         ("rows", "i8"),
         ("place", "i8"),  # Of its first token in the sequence.
+        ("end", "i8"),  # The place after the sequence's last token.
         ("cache", "i8"),  # The address of `CachedHeads.array`.
         ("room", "i8"),
     ]
@@ -80,11 +82,11 @@ class Task:
     def __init__(self, function: TaskFunction, variant: str = "") -> None:
         """variant: tells the closures of one function apart."""
         function.__qualname__ += variant
-        self._function = function
+        self._dispatcher = cast(Any, compiled(function, hash_step_sources(), _nrt=False))
 
     @cached_property
     def address(self) -> int:
-        self._dispatcher = cast(Any, compiled(self._function, hash_step_sources(), _nrt=False))
+        """Of its code. Numba compiles it only once, also if several threads ask."""
         signature = numba.from_dtype(OPERATION), numba.from_dtype(STEP), types.int64, types.int64
         self._dispatcher.compile(signature)
         return int(types.CompileResultWAP(self._dispatcher.overloads[signature]).address)

@@ -3,11 +3,12 @@
 A *network* holds the weights and the arithmetic. Those of version 2 are `bert`, `llama` and `vit`:
 each is written once on the tape of `compute.exact.float32`, from the parts in `frozen`, and serves
 inference and training. They also run the variants RoBERTa, XLM-RoBERTa, MPNet, Qwen2 and Qwen3.
-Those of version 1 are in `v1`, and have no variants.
+Version 3 is the same `llama` with quantized weights. The networks of version 1 are in `v1`, and
+have no variants.
 
-All else serves both versions: `architecture` and `image_architecture` (sizes and limits), `layers`,
+All else serves all versions: `architecture` and `image_architecture` (sizes and limits), `layers`,
 `functions`, `lora`, and what callers use: `encoder`, `decoder`, `sampling` and `image_encoder`.
-`opening` gives a model of either version, after `known` has tested the machine.
+`opening` gives a model of any version, after `known` and `known_steps` have tested the machine.
 """
 
 from typing import Final

@@ -4,19 +4,23 @@ RoBERTa (arXiv:1907.11692) and XLM-RoBERTa count positions from their token of p
 (arXiv:2004.09297) does so too, and its attention has a bias for the distance of two tokens.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from copy import copy
 from dataclasses import dataclass
-from typing import Final, Self
+from functools import partial
+from typing import TYPE_CHECKING, Final, Self
 
 import numpy as np
 
+from compute.exact.float32.cached import CachedHeads, CachedPiece, CacheLayout
 from compute.exact.float32.kernels import Kernels
-from compute.exact.float32.tape import Node, Tape, constant
+from compute.exact.float32.tape import Node, Operations, Tape, constant
 from compute.exact.quantize import Float32s, Float64s, Int64s
+from compute.exact.steps import STEP_ROWS
 from compute.exact.transformer.architecture import BOUND_MIN, RELATIVE_BIAS, Architecture
 from compute.exact.transformer.encoder import POOLING_EPSILON
 from compute.exact.transformer.frozen import (
+    ADAPTER_TYPES,
     Adapters,
     FrozenLinear,
     FrozenNorm,
@@ -25,6 +29,9 @@ from compute.exact.transformer.frozen import (
 )
 from compute.exact.transformer.layers import Tensors, Tokens, read_tensor
 from compute.exact.transformer.lora import LoraFactors
+
+if TYPE_CHECKING:
+    from compute.exact.steps.program import Program
 
 _BUCKET_STARTS: Final = (*range(8), 8, 12, 16, 23, 32, 46, 64, 91)
 """The least distance in each of MPNet's buckets. From 8 on they are 8 × √2^n, rounded up."""
@@ -44,8 +51,14 @@ class _BertLayer:
 class Bert:
     """An `EncoderNetwork`. A training calls `forward` and `head` with its own tape."""
 
-    def __init__(self, architecture: Architecture, tensors: Tensors, kernels: Kernels) -> None:
-        """Raises Invalid(`pretrained_unsupported`)."""
+    def __init__(
+        self,
+        architecture: Architecture,
+        tensors: Tensors,
+        kernels: Kernels,
+        has_steps: Callable[[str], bool] = lambda _: False,
+    ) -> None:
+        """Read the weights, as `Llama` does. Raises Invalid(`pretrained_unsupported`)."""
         self.architecture, self._kernels = architecture, kernels
         read = FrozenReader(kernels, tensors, architecture.epsilon)
         self._words = read_tensor(tensors, "embeddings.word_embeddings.weight")
@@ -62,6 +75,14 @@ class Bert:
             _read_layer(read, f"encoder.layer.{number}") for number in range(architecture.layers)
         ]
         self._adapters: Adapters = {}
+        self._type_names, self._has_steps = sorted(read.type_names), has_steps
+        self._layout = CacheLayout(1, architecture.heads, architecture.head_width, "F32")
+        """All layers of a step use the same room for their keys and values."""
+        self._program: Program | None = None
+
+    def __getstate__(self) -> dict[str, object]:
+        """A copy records its own steps, because these have addresses of this process."""
+        return self.__dict__ | {"_program": None}
 
     def embedded(self, sequences: Sequence[Tokens], types: Sequence[Tokens] = ()) -> Float32s:
         padding = self.architecture.padding
@@ -76,16 +97,13 @@ class Bert:
     ) -> Node:
         """The states after these layers. x: (tokens, width), of sequences with these lengths."""
         sizes = self.architecture
-        for layer in self._layers[layers.start : layers.stop]:
-            heads = layer.heads(tape, x, adapters)
+
+        def attend(heads: Node) -> Node:
             if self._biases is None:
-                attended = tape.attention(heads, lengths, sizes.heads, sizes.head_width)
-            else:
-                attended = tape.relative_attention(heads, lengths, sizes.head_width, self._biases)
-            x = layer.mix_norm(tape, tape.add(x, layer.mix(tape, attended, adapters)))
-            inner = tape.gelu(layer.up(tape, x, adapters))
-            x = layer.down_norm(tape, tape.add(x, layer.down(tape, inner, adapters)))
-        return x
+                return tape.attention(heads, lengths, sizes.heads, sizes.head_width)
+            return tape.relative_attention(heads, lengths, sizes.head_width, self._biases)
+
+        return self._pass_layers(tape, x, layers, adapters, attend)
 
     def head(self, tape: Tape, x: Node, lengths: Sequence[int], weight: Node, bias: Node) -> Node:
         """As `Encoder.classify`: (sequences, outputs)."""
@@ -99,6 +117,11 @@ class Bert:
         return other
 
     def run(self, x: Float32s, lengths: Sequence[int], layers: range) -> Float32s:
+        # With more tokens, each kernel is long enough for the tape and its threads.
+        is_one_step = len(x) <= STEP_ROWS and len(layers) == len(self._layers)
+        if is_one_step and (program := self._find_program()):
+            pieces = [CachedPiece(CachedHeads(self._layout, own), 0, own) for own in lengths]
+            return program.run([x], pieces)
         return self.forward(Tape(self._kernels), Node(x), lengths, layers, self._adapters).value
 
     def classify(self, states: Sequence[Float32s], weight: Float64s, bias: Float64s) -> Float32s:
@@ -112,6 +135,34 @@ class Bert:
         squares = np.cumsum(x * x, axis=1)[:, -1:]  # unlike `sum`, it has a defined order
         result: Float64s = x / np.maximum(np.sqrt(squares), BOUND_MIN)
         return result
+
+    def _pass_layers(
+        self,
+        tape: Operations,
+        x: Node,
+        layers: range,
+        adapters: Adapters,
+        attend: Callable[[Node], Node],
+    ) -> Node:
+        for layer in self._layers[layers.start : layers.stop]:
+            attended = attend(layer.heads(tape, x, adapters))
+            x = layer.mix_norm(tape, tape.add(x, layer.mix(tape, attended, adapters)))
+            inner = tape.gelu(layer.up(tape, x, adapters))
+            x = layer.down_norm(tape, tape.add(x, layer.down(tape, inner, adapters)))
+        return x
+
+    def _find_program(self) -> "Program | None":
+        """It is recorded on first use. Steps have no relative biases."""
+        types = (*self._type_names, *(ADAPTER_TYPES if self._adapters else ()))
+        if self._program is None and self._biases is None and all(map(self._has_steps, types)):
+            from compute.exact.steps.recording import Recorder
+
+            recorder, sizes = Recorder(), self.architecture
+            attend = partial(recorder.attend, self._layout, None, layer=0)
+            x = recorder.input(sizes.width)
+            states = self._pass_layers(recorder, x, range(sizes.layers), self._adapters, attend)
+            self._program = recorder.finish(states)
+        return self._program
 
 
 def relative_buckets(offsets: Int64s) -> Int64s:

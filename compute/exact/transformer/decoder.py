@@ -156,6 +156,7 @@ class Decoder:
         self, sequences: Sequence[Tokens], layers: range, states: Sequence[States] | None = None
     ) -> list[States]:
         """As `Encoder.through`. What all sequences begin with is calculated once."""
+        invariant(not self.architecture.is_gguf, "only fine-tunings stop between layers")
         shared, cache = shared_length(sequences), KeyValueCache()
 
         def run(numbers: Sequence[int], part: slice) -> list[States]:

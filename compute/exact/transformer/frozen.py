@@ -19,6 +19,8 @@ from compute.exact.transformer.lora import LoraFactors
 
 Adapters = Mapping[str, tuple[Node, Node]]
 """As `LoraFactors`, for a tape: B may be trained."""
+ADAPTER_TYPES: Final = ("BF16", "F32")
+"""Those in which their factors can be packed."""
 
 
 @dataclass(frozen=True, slots=True)

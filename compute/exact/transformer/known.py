@@ -25,7 +25,7 @@ from compute.exact.transformer.decoder import Decoder, DecoderNetwork, KeyValueC
 from compute.exact.transformer.encoder import Encoder, EncoderNetwork
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder, ImageNetwork
-from compute.exact.transformer.known_decoders import DECODER_HASHES, check_gguf_types
+from compute.exact.transformer.known_steps import DECODER_HASHES, check_gguf_types
 from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.lora import linear_maps
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate
@@ -51,7 +51,7 @@ KNOWN_HASHES: Final = {
         "extremes": "476c3001d12770fadbc32dab92ef20e9ded8123a8e62ddaf648e23bd423d84f4",
     },
 }
-"""They never change. `known_decoders` has those of version 3."""
+"""They never change. `known_steps` has those of version 3."""
 _TEXTS: Final = [list(hashlib.shake_128(bytes([n])).digest(n)) for n in (1, 7, 7, 90)]
 
 _log = logging.getLogger(__name__)

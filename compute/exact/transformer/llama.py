@@ -19,6 +19,7 @@ from compute.exact.quantize import Float32s, Int64s
 from compute.exact.transformer.architecture import ROPE_DIVISORS, Architecture, unsupported
 from compute.exact.transformer.decoder import Caches, KeyValueCache, token_places
 from compute.exact.transformer.frozen import (
+    ADAPTER_TYPES,
     Adapters,
     FrozenLinear,
     FrozenNorm,
@@ -97,6 +98,10 @@ class Llama:
         self._has_steps = has_steps
         self._programs: _Programs | None = None
 
+    def __getstate__(self) -> dict[str, object]:
+        """A copy records its own steps, because these have addresses of this process."""
+        return self.__dict__ | {"_programs": None}
+
     def embedded(self, sequences: Sequence[Tokens]) -> Float32s:
         return self._words.weights[0].columns(np.concatenate(sequences))
 
@@ -126,7 +131,7 @@ class Llama:
 
     def adapted(self, factors: LoraFactors) -> Self:
         other = copy(self)
-        other._adapters, other._programs = constant_adapters(factors), None
+        other._adapters = constant_adapters(factors)
         return other
 
     def run(self, x: Float32s, lengths: Sequence[int], layers: range, caches: Caches) -> Float32s:
@@ -176,7 +181,7 @@ class Llama:
     def _find_steps(self) -> _Programs | None:
         """They are recorded on first use, so a training or a scoring compiles none."""
         if self._programs is None:
-            adapter_types = ("BF16", "F32") if self._adapters else ()
+            adapter_types = ADAPTER_TYPES if self._adapters else ()
             if all(map(self._has_steps, (*self.type_names, *adapter_types))):
                 self._programs = self._record()
         return self._programs

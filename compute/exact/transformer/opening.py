@@ -12,14 +12,13 @@ from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.known import check_arithmetic, checked_kernels
-from compute.exact.transformer.known_decoders import are_steps_right, check_gguf_types
+from compute.exact.transformer.known_steps import are_steps_right, check_gguf_types
 from compute.exact.transformer.layers import Tensors
 from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.vit import Vit
 
 _M = TypeVar("_M", Encoder, Decoder, ImageEncoder)
 _VERSION_1: Final[dict[type, Any]] = {Encoder: v1.Bert, Decoder: v1.Llama, ImageEncoder: v1.Vit}
-_VERSION_2: Final[dict[type, Any]] = {Encoder: Bert, ImageEncoder: Vit}
 
 
 def open_model(
@@ -37,14 +36,14 @@ def open_model(
     if arithmetic == 1:
         check_arithmetic(arithmetic)
         network = _VERSION_1[kind](sizes, tensors)
-    elif isinstance(sizes, Architecture) and sizes.is_decoder:
-        network = _open_llama(sizes, tensors, arithmetic)
+    elif isinstance(sizes, Architecture):
+        network = _open_for_texts(sizes, tensors, arithmetic)
     else:
-        network = _VERSION_2[kind](sizes, tensors, checked_kernels())
+        network = Vit(sizes, tensors, checked_kernels())
     return kind(network)
 
 
-def _open_llama(sizes: Architecture, tensors: Tensors, arithmetic: int) -> Llama:
+def _open_for_texts(sizes: Architecture, tensors: Tensors, arithmetic: int) -> Bert | Llama:
     has_steps = partial(are_steps_right, arithmetic)
     if arithmetic == GGUF_VERSION:
         from compute.exact.float32 import compiled
@@ -52,6 +51,7 @@ def _open_llama(sizes: Architecture, tensors: Tensors, arithmetic: int) -> Llama
         network = Llama(sizes, tensors, compiled, has_steps)
         check_gguf_types(network.type_names)
         return network
+    kind = Llama if sizes.is_decoder else Bert
     if (kernels := checked_kernels()) is reference:
-        return Llama(sizes, tensors, kernels)
-    return Llama(sizes, tensors, kernels, has_steps)
+        return kind(sizes, tensors, kernels)
+    return kind(sizes, tensors, kernels, has_steps)

@@ -15,7 +15,7 @@ from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.steps.recording import Recorder
 from compute.exact.transformer.known import check_arithmetic
-from compute.exact.transformer.known_decoders import DECODER_HASHES, are_steps_right
+from compute.exact.transformer.known_steps import DECODER_HASHES, are_steps_right
 from tests.compute.exact.kernel_cases import Draw, bits, fenced
 
 

@@ -1,13 +1,18 @@
-"""A decoder's compiled steps give the bits of its tape, with any batch and any threads."""
+"""A network's compiled steps give the bits of its tape, with any batch and any threads."""
 
 import hashlib
 import json
+import mmap
+import subprocess
+import sys
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import cache, partial
+from pathlib import Path
 from unittest.mock import Mock
 
+import cloudpickle
 import numpy as np
 import pytest
 
@@ -15,11 +20,13 @@ from compute.exact import compiling
 from compute.exact.float32 import cached, compiled, reference
 from compute.exact.float32.kernels import FLOAT_TYPES
 from compute.exact.steps import program, team
-from compute.exact.transformer import known_decoders
+from compute.exact.transformer import known_steps
 from compute.exact.transformer.architecture import Architecture, Rope
+from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
-from compute.exact.transformer.known import DECODER, seeded_tensors
-from compute.exact.transformer.known_decoders import DECODER_HASHES, seeded_tensor
+from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.known import DECODER, ENCODER, seeded_tensors
+from compute.exact.transformer.known_steps import DECODER_HASHES, seeded_tensor
 from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.lora import linear_maps
 from compute.exact.transformer.opening import open_model
@@ -28,6 +35,7 @@ from compute.exact.transformer.seeded import seeded_floats
 from p2p_aios.errors import Invalid, Unavailable
 from tests.compute.exact.kernel_cases import Draw, fenced, on_x86, switched
 from tests.compute.exact.step_cases import check_float16
+from tests.sources import ROOT
 
 pytestmark = pytest.mark.xdist_group("steps")
 GGUF = Architecture(50, 1 << 15, 1, 32, 32, 2, 1, 16, 1e-5, Rope(1e4), is_gguf=True)
@@ -87,19 +95,41 @@ def test_steps_give_the_bits_of_the_tape(arithmetic, seed, monkeypatch):
     assert found == expected
 
 
+@pytest.mark.parametrize("seed", range(12))
+def test_an_encoder_takes_one_step_for_few_tokens_with_the_same_bits(seed, monkeypatch):
+    draw = Draw(seed)
+    width = draw.one_of((1, 15, 32, 64))
+    sizes = replace(ENCODER, width=3 * width, head_width=width)
+    tensors = partial(seeded_tensor, sizes, draw.one_of(list(FLOAT_TYPES)))
+    factors = {
+        name: (seeded_floats("a", (3, inputs), 8), seeded_floats(name, (outputs, 3)))
+        for name, (outputs, inputs) in linear_maps(sizes, range(seed % 2)).items()
+    }
+    texts = [range(length) for length in draw.one_of(((1,), (96, 96), (1, 25, 65), (7,) * 9))]
+    expected = Encoder(Bert(sizes, tensors, compiled)).adapted(factors).embed(texts)
+    base = open_model(Encoder, sizes, tensors, 2)
+    base.embed([[1]])
+    (encoder := base.adapted(factors)).embed([[1]])
+    monkeypatch.setattr(program, "aligned", fenced)
+    monkeypatch.setattr(cached, "aligned", lambda shape, dtype, _: fenced(shape, dtype))
+    monkeypatch.setattr(program, "run_step", counted := Mock(wraps=program.run_step))
+    with compiling.using_threads(1 + seed % 3):
+        assert canonical(encoder.embed(texts)) == canonical(expected)
+    assert counted.call_count == 1
+
+
 @pytest.mark.parametrize(
     ("arithmetic", "name"), [(own, name) for own in DECODER_HASHES for name in DECODER_HASHES[own]]
 )
 def test_numpy_and_steps_give_the_known_hashes(arithmetic, name):
     for kernels in (reference, compiled):
-        network = known_decoders.seeded_decoder(arithmetic, name, kernels, kernels is compiled)
-        assert network.type_names == [name]
-        assert known_decoders.hash_decoder(network) == DECODER_HASHES[arithmetic][name]
+        found = known_steps.hash_decoders(arithmetic, name, kernels, kernels is compiled)
+        assert found == DECODER_HASHES[arithmetic][name]
 
 
 def test_the_known_hashes_never_change():
     listed = json.dumps(DECODER_HASHES, sort_keys=True).encode()
-    assert hashlib.sha256(listed).hexdigest()[:16] == "e822fb9b02d81cd2"
+    assert hashlib.sha256(listed).hexdigest()[:16] == "974f39e2fa7a1ad7"
 
 
 def test_the_cache_of_version_3_rounds_as_numpy():
@@ -119,8 +149,8 @@ def test_a_token_takes_one_call_for_the_layers_and_one_for_its_logits(arithmetic
 def test_wrong_steps_are_never_used(monkeypatch, caplog):
     expected, right = opened(2).next_logits([1, 2], KeyValueCache()), program.Program.run
     monkeypatch.setattr(program.Program, "run", lambda *given: np.nextafter(right(*given), 0))
-    anew = cache(known_decoders._test_steps.__wrapped__)
-    monkeypatch.setattr(known_decoders, "_test_steps", anew)
+    anew = cache(known_steps._test_steps.__wrapped__)
+    monkeypatch.setattr(known_steps, "_test_steps", anew)
     assert np.array_equal(opened(2).next_logits([1, 2], KeyValueCache()), expected)
     assert "BF16 calculate wrongly" in caplog.text
     with pytest.raises(Unavailable, match=r"arithmetic_differs: .*Q4_0"):
@@ -169,6 +199,28 @@ def test_several_threads_may_use_one_decoder():
 
     with compiling.using_threads(3), ThreadPoolExecutor(4) as pool:
         assert list(pool.map(ask, texts)) == list(map(ask, texts))
+
+
+def test_a_used_model_can_be_sent_to_another_process():
+    decoder, encoder = opened(3), open_model(Encoder, ENCODER, seeded_tensors(ENCODER).get, 2)
+
+    def ask():
+        return canonical(np.append(next(decoder.logits([1])), encoder.embed([[1]]))).hex()
+
+    expected, script = ask(), "import pickle, sys; print(pickle.load(sys.stdin.buffer)())"
+    command = [sys.executable, "-c", script]
+    printed = subprocess.check_output(command, input=cloudpickle.dumps(ask), cwd=ROOT)
+    assert printed.decode().strip() == expected
+
+
+def test_the_unused_room_of_a_long_cache_takes_no_memory():
+    def resident_bytes():
+        return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
+
+    before, token = resident_bytes(), np.ones((1, 256 * 64), np.float32)
+    heads = cached.CachedHeads(cached.CacheLayout(1, 256, 64, "F32"), 4096)
+    heads.extend(0, 0, token, token)
+    assert resident_bytes() - before < heads.array.nbytes / 4
 
 
 def test_a_step_keeps_nothing_of_earlier_layers():

@@ -98,11 +98,14 @@ def relu_gradient(dx: Matrix, x: Matrix, g: Matrix) -> None:
             store(dx[row], i, formulas.relu_gradient(load(x[row], i), load(g[row], i)))
 
 
-@kernel
-def gelu(y: Matrix, x: Matrix) -> None:
+@subroutine
+def gelu_rows(y: Matrix, x: Matrix) -> None:
     for row in range(len(x)):
         for i in range(0, x.shape[1], CHAINS):
             store(y[row], i, formulas.gelu(load(x[row], i)))
+
+
+gelu = kernel(gelu_rows)
 
 
 @kernel
