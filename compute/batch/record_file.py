@@ -1,6 +1,7 @@
 """Writes and reads the file `OUTPUT.job.json`, and opens the task that it names."""
 
 import json
+import os
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -11,9 +12,10 @@ from compute.batch.legacy import encode_spec, read_first_record, write_first_rec
 from compute.batch.record import RECORD_SUFFIX as RECORD_SUFFIX
 from compute.batch.record import JobRecord, is_partial
 from compute.batch.task import RowTask
-from compute.engines import find_task, require_engine
+from compute.engines import TRANSFORMER_FORMATS, find_task, require_engine
 from compute.images.formats import ReaderVersion
 from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
@@ -61,22 +63,47 @@ def read_record(out: str | Path) -> JobRecord:
     raise Invalid("job_record_unfit", f"{name} {why}")
 
 
-def open_recorded(record: JobRecord, name: str | Path) -> RowTask:
+def open_recorded(record: JobRecord, name: str | Path | None = None) -> RowTask:
     """Open a model for the task of a record, with the rules by which its output was made.
 
-    Raises Invalid(`job_record_unfit`), and as `open_model`.
+    name: if the model is not where the record says.
+    Raises Invalid: `job_record_unfit`, `unknown_model`, and as `find_copy` and `open_model`.
     """
     spec, engine = record.spec, record.spec.engine
     try:
         require_engine(engine)
     except Invalid as fault:
         raise Invalid("job_record_unfit", fault.message) from None
+    name = name or _find_model(record)
     model = open_model(str(name), ModelUse(find_task(engine.task).skill, recorded=spec))
     model = replace(model, version=engine.format_version)
     task = make_task(engine.task, engine.task_version, model)
     if task.spec != spec:
-        wanted = spec.base.name if spec.base and not spec.blobs else ""
-        why = f"{name} is not the recorded model; use --model {wanted or 'PATH'}"
+        why = f"{name} is not the recorded model; --model must name {_describe_model(spec)}"
         raise Invalid("job_record_unfit", why)
     images = record.image_reader or ReaderVersion.FIRST
     return replace(task, image_reader=images, request_reader=record.request_reader)
+
+
+def _find_model(record: JobRecord) -> str | Path:
+    """Find the model where it was. A pretrained one that has moved is found by its id."""
+    spec, name = record.spec, record.model_name
+    base = spec.base if spec.engine.format in TRANSFORMER_FORMATS else None
+    is_path = os.path.isabs(name) or (base is not None and not base.name)
+    if not is_path or os.path.exists(name):
+        return name
+    title = f"the job's model {name}"
+    if base is None:
+        why = f"{title} is missing; --model must name {_describe_model(spec)}"
+        raise Invalid("unknown_model", why)
+    # Imported here: a model of tables needs no tokenizer.
+    from compute.pretrained.api import find_copy
+
+    return base.name or find_copy(base, title).path
+
+
+def _describe_model(spec: EngineSpec) -> str:
+    if spec.base is not None and not spec.blobs:
+        return f"{spec.base.name or 'the folder or GGUF file'} with the id {spec.base.id.hex()}"
+    hashes = " and ".join(map(format_cid, spec.blobs))
+    return f"the one whose contents hash to {hashes}" if hashes else "a copy of that model"

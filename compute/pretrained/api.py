@@ -6,6 +6,7 @@ from compute.pretrained.bases import (
     accept_bases,
     find_base,
     find_coder,
+    find_copy,
     find_opened,
     named_bases,
     open_base,

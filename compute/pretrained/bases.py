@@ -85,6 +85,20 @@ def find_base(
     return pretrained
 
 
+def find_copy(wanted: PretrainedBase, title: str, on_progress: OnStep = quietly) -> Pretrained:
+    """Find the model for a check that also takes it as --model. Raises as `find_base`."""
+    try:
+        return find_base(wanted, None, on_progress)
+    except Invalid as fault:
+        if fault.code != "base_missing":
+            raise
+    raise Invalid(
+        "base_missing",
+        f"{title} is missing; name its folder or GGUF file with --model, or in "
+        f"{FOLDERS_VARIABLE}; its id is {wanted.id.hex()}",
+    )
+
+
 def find_coder(wanted: PretrainedBase) -> TextCoder:
     """If the base is open, it touches no file: a sandbox cannot. Raises as `find_base`."""
     return (next(iter(_opened(wanted)), None) or find_base(wanted)).coder

@@ -256,7 +256,7 @@ def recompute_pretrained(
     Raises Invalid(`answer_unrepeatable`), Unavailable(`model_folder_missing`), and as `find_base`,
     `embedding_rule`, `open_claimed` and `Engine`.
     """
-    from compute.pretrained.api import check_use, embedding_rule, find_base, open_base
+    from compute.pretrained.api import check_use, embedding_rule, find_copy, open_base
 
     if (base := receipt.claim.base) is None:
         raise Invalid("answer_unrepeatable", "the receipt names a trained model; give it")
@@ -267,12 +267,13 @@ def recompute_pretrained(
     if folder is not None:
         pretrained = open_base(os.path.abspath(folder), on_progress)
     elif not base.name:
-        pretrained = find_base(base, None, on_progress)
+        pretrained = find_copy(base, "the receipt's model", on_progress)
     else:
         pretrained = open_base(base.name, on_progress, check=check)
     reading = pretrained.with_id(base.id) or pretrained
     if replace(reading.base, name=base.name) != base:
         why = f"{folder or base.name} has other files than the receipt names"
+        why += f"; the expected id is {base.id.hex()}"
         return replace(verification, differences=(*verification.differences, why))
     check(pretrained)
     arithmetic, newest = receipt.claim.arithmetic, pretrained.arithmetic

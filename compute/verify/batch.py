@@ -163,7 +163,7 @@ async def verify_job(
         _require_files(names, output)
         needs_key = record.is_confidential and record.parts and not record.sealed_key
         key = read_recorded_key(output, record) if needs_key else None
-        task = open_recorded(record, model or record.model_name)
+        task = open_recorded(record, model)
         with (
             open_sources(names, output, on_download, lambda: bool(task.model.image)) as rows,
             local_copy(output) as written,

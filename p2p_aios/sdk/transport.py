@@ -477,7 +477,8 @@ def _parse(body: bytes) -> Any:
     try:
         return json.loads(body)
     except (ValueError, RecursionError):
-        raise _malformed(f"{body[:80]!r} is not JSON; is this the URL of an AIOS node?") from None
+        start = body[:80].decode(errors="replace")
+        raise _malformed(f"{start!r} is not JSON; is this the URL of an AIOS node?") from None
 
 
 def _malformed(why: str) -> Unavailable:

@@ -162,3 +162,4 @@ async def test_a_person_sees_which_tools_an_agent_has_called(tmp_path, monkeypat
         await browser.send("Page.navigate", url=client.url)
         await submit(browser, "[data-skill=chat]", text="order")
         await see(browser, "It uses tools", "Done.", "order {}", ORDER, "Taken on trust")
+        await see(browser, f"Model {chat.base.id.hex()}")

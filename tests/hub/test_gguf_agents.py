@@ -90,7 +90,7 @@ def test_a_copy_of_the_file_tells_a_true_receipt_from_lies(run, serve):
     lie = signed_again(replace(receipt, output=false), output=sha256(canonical(false)))
     for checked, model, status, words in (
         (receipt, copy, 0, "from a GGUF file"),
-        (receipt, other, 1, "other files"),
+        (receipt, other, 1, f"the expected id is {receipt.claim.base.id.hex()}"),
         (lie, copy, 1, "another answer"),
         (signed_again(receipt, arithmetic=1), copy, 1, "cannot run this model"),
         (signed_again(receipt, arithmetic=2), copy, 1, "cannot run this model"),
@@ -98,7 +98,27 @@ def test_a_copy_of_the_file_tells_a_true_receipt_from_lies(run, serve):
     ):
         code, told = verify(run, checked, "--recompute", "--model", model)
         assert (code, words in told) == (status, True), told
-    assert "GGUF file" in verify(run, receipt, "--recompute")[1]
+    assert "GGUF file with --model" in verify(run, receipt, "--recompute")[1]
+
+
+@pytest.mark.parametrize("model", [FILE, "folder"])
+def test_the_moved_model_of_a_job_is_found_as_that_of_a_receipt(run, monkeypatch, model):
+    def check(*words):
+        bases._BY_NAME.clear()
+        checked = run("verify", "job", "out.jsonl", *words)
+        return checked.code and " ".join(checked.err.split())
+
+    write_pretrained(Path("folder"))
+    Path("in.jsonl").write_text(json.dumps({"custom_id": "a", "body": CHAT}))
+    run("job", "run", "chat", "in.jsonl", "--model", model, "-o", "out.jsonl", "--local")
+    wanted, other = bases.open_base(model).base.id.hex(), write_gguf(Path("other.gguf"), QWEN2)
+    Path(model).rename("moved")
+    told = check()
+    assert all(words in told for words in ("job's model", "missing", "--model", wanted)), told
+    assert wanted in check("--model", str(other))
+    assert check("--model", "moved") == 0
+    monkeypatch.setenv("AIOS_BASES", f"{other}:moved")
+    assert check() == 0
 
 
 def test_a_receipt_names_the_type_and_the_commit_to_download(run, serve, hub):

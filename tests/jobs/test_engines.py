@@ -61,6 +61,10 @@ def test_a_changed_result_or_model_is_found(aios):
     assert (float(row["lowest"]), float(row["highest"])) == (1, 2)
     Path("other.letters").write_text("txe")
     assert "not the recorded" in refusal(aios, "verify", "job", "a.csv", "--model", "other.letters")
+    Path("other.letters").rename("gone.letters")
+    aios(*command("extremes", "gone.letters"), "-o", "gone.csv", "--local")
+    Path("gone.letters").unlink()
+    assert "is missing; --model" in refusal(aios, "verify", "job", "gone.csv")
     Path("a.csv").write_text(Path("a.csv").read_text().replace("2", "3"))
     status, out, errors = aios.run("verify", "job", "a.csv")
     assert status

@@ -178,7 +178,7 @@ function agentSection(agent) {
   const terms = agent.agent ? `Agent ${agent.agent}, with a bond of ${coins(agent.bond)}.` : "Not registered.";
   const paid = agent.price !== "0" && make("p", {}, `A call costs ${coins(agent.price)}. This page cannot pay: use `, make("code", {}, "aios agent ask"), ".");
   const forms = Object.entries(agent.skills).map(([skill, own]) => (paid ? make("p", {}, own.description) : skillForm(agent, skill, own)));
-  const about = make("p", { class: "note" }, `Model ${agent.model || agent.base?.name || agent.weights}. ${terms}`, agent.uses_tools && " It uses tools, which may get what you ask.");
+  const about = make("p", { class: "note" }, `Model ${agent.model || agent.base?.name || agent.base?.id || agent.weights}. ${terms}`, agent.uses_tools && " It uses tools, which may get what you ask.");
   return make("section", { "data-agent": agent.name }, make("h2", {}, agent.name), about, forms, paid, addresses(agent));
 }
 

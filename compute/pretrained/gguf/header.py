@@ -165,7 +165,9 @@ def _check_version(cursor: _Cursor) -> None:
     if cursor.data.startswith(LFS_POINTER):
         raise cursor.fault("is a pointer; run `git lfs pull`")
     if not cursor.data.startswith(MAGIC):
-        why = f"it begins with {cursor.data[:4]!r}" if cursor.data else "it is empty"
+        why = "it does not begin with the letters GGUF" if cursor.data else "it is empty"
+        if cursor.data.lstrip().startswith(b"<"):
+            why = "it looks like a web page; download the model's file itself"
         raise cursor.fault(f"is no GGUF file: {why}")
     cursor.take(len(MAGIC))
     if (version := cursor.number("I")) == 3 << 24:

@@ -71,7 +71,7 @@ def open_gguf(
         path = Path(name).absolute()
         return _open_files(path.parent, path.name, hasher, parameters_max, check)
     if isinstance(name, Path) or not (typed := TYPED_NAME.fullmatch(name)):
-        why = "there is no such file, and a GGUF file of Hugging Face is named OWNER/NAME:TYPE"
+        why = "the model's file does not exist; give its path, or OWNER/NAME:TYPE for Hugging Face"
         raise Invalid("unknown_pretrained", why)
     if typed.end(2) > NAME_CHARS_MAX:
         raise Invalid("unknown_pretrained", f"a name has at most {NAME_CHARS_MAX} characters")
@@ -118,14 +118,31 @@ def _open_files(
         if not (path := folder / file).is_file():
             return None
         watched.enter_context(unchanged([path]))
-        return read_header(path, bytes_max)
+        headers.append(read_header(path, bytes_max))
+        return headers[-1]
 
+    headers: list[GgufHeader] = []
     with ExitStack() as watched:
         outline = _read_outline(folder, first, read, parameters_max)
         check(outline)
+        for header in headers:
+            _check_filled(header)
         return replace(
             outline, hashes={file: hasher.hash(folder / file) for file in outline.hashes}
         )
+
+
+def _check_filled(header: GgufHeader) -> None:
+    """Refuse a file with a gap of zeros. Norms are small, and lie between all layers.
+
+    Matrices tell nothing: working models have zeros for unused tokens, and in added layers.
+    """
+    for name, tensor in header.tensors.items():
+        if name.endswith("_norm.weight") and not tensor.read().view(np.uint8).any():
+            raise malformed(
+                f"{tensor.path.name} has only zeros in {name}, as after an unfinished download; "
+                "download it again"
+            )
 
 
 def _read_outline(

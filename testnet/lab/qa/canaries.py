@@ -57,7 +57,7 @@ def write_table(file: Path, rows: int, filling_bytes: int = 0) -> None:
 def list_canaries(output: Path, part_rows: int, chain: Hash) -> Canaries:
     """List what a public job would show, if it had the input and the model of this local run."""
     record = read_record(output)
-    task = open_recorded(record, record.model_name)
+    task = open_recorded(record)
     blocks = list(read_blocks(record.input, task, record.options))
     rows = join_pieces([block.questions for block in blocks])[:part_rows]
     digest = sha256(b"".join(block.joined for block in blocks))

@@ -144,8 +144,18 @@ def test_a_split_model_needs_all_its_files_and_is_named_by_the_first(path):
         open_pretrained(first)
 
 
+@pytest.mark.parametrize("split", [0, 20])
+def test_a_download_whose_second_half_is_still_zeros_is_refused(path, split):
+    first = write_gguf(path, LLAMA | {"num_hidden_layers": 4}, split=split)
+    last = max(path.parent.glob("*.gguf"))
+    whole = last.read_bytes()
+    last.write_bytes(whole[: len(whole) // 2].ljust(len(whole), b"\0"))
+    with pytest.raises(Invalid, match=f"malformed: .*{last.name} has only zeros.*unfinished"):
+        open_pretrained(first)
+
+
 def test_a_wrong_place_gets_advice(path):
-    with pytest.raises(Invalid, match="unknown_pretrained: there is no such file"):
+    with pytest.raises(Invalid, match="unknown_pretrained: the model's file does not exist"):
         open_pretrained(str(path))
     with pytest.raises(Invalid, match=r"GGUF files in this folder: tiny.gguf$"):
         open_pretrained(write_gguf(path).parent)

@@ -85,7 +85,8 @@ def entry(*shape, kind=0, offset=0):
 
 
 LIES = {
-    "is no GGUF file: it begins with b'<htm'": b"<html>",
+    "is no GGUF file: it looks like a web page": b"\n<html>",
+    "does not begin with the letters GGUF": bytes(8),
     "git lfs pull": b"version https://git-lfs",
     "big-endian": b"GGUF\0\0\0\3",
     "version 1 of GGUF": b"GGUF\1\0\0\0",
