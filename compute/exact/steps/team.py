@@ -1,6 +1,6 @@
 """Shares the tasks of a step among threads.
 
-Each thread walks through the operations, takes their next task from an atomic counter, and spins
+Each thread walks through the operations, takes runs of tasks from an atomic counter, and spins
 until all tasks of an operation are done. So a thread that comes late, or never, delays nobody. But
 one that loses its core in the middle of a task stops all. If that happens too much, steps use half
 as many threads for a while. Neither threads nor clocks change a bit of the result.
@@ -98,13 +98,23 @@ def _take_tasks(operations: Operations, steps: Steps, counters: Counters, thread
     for number in range(len(operations)):
         op, own = operations[number], counters[number]
         bands = -(-step.rows // op.band_rows) if op.band_rows else step.span_count
-        count, done = bands * op.parts, 0
-        task = _add(own, _TAKEN, 1)
-        while task < count:
-            # Neighbouring tasks read the same weights.
-            _call_task(op.task, op, step, task % bands, task // bands)
-            done += 1
-            task = _add(own, _TAKEN, 1)
+        count = bands * op.parts
+        if count == 1 and thread > 0:
+            # Lone tasks follow each other, so their rows should stay in the first thread's cache.
+            for _ in range(_SPINS_MAX):
+                if _read(own, _DONE):
+                    break
+                _wait(False)
+        # Long runs of tasks read memory faster. With more rows, an even end matters more.
+        shares = len(steps) if step.rows == 1 else 2 * len(steps)
+        done = end = 0
+        while end < count:
+            size = max(1, (count - end) // shares)
+            first = _add(own, _TAKEN, size)
+            end = min(first + size, count)
+            for task in range(first, end):  # Neighbouring tasks read the same weights.
+                _call_task(op.task, op, step, task % bands, task // bands)
+                done += 1
         if done:
             _add(own, _DONE, done)
         spins = 0
