@@ -21,6 +21,10 @@ TREES = DisclosureRules(allows_trees=True)
 N = np.arange(900)
 ROWS = pd.DataFrame({"a": N * 37 % 101, "b": N * 53 % 89, "ward": [f"w{n % 7}x" for n in N]})
 BENT = ROWS.assign(y=1 * ((abs(ROWS.a - 50) > 25) ^ (N % 11 == 0)))
+CALIBRATION = [
+    [1.4116639491167329, 1.2678556401331682, 1.5554722581002978],
+    [0.033865112081183826, -0.13675718622262933, 0.20448741038499696],
+]
 
 
 def thirds(rows):
@@ -40,6 +44,10 @@ def test_every_division_and_every_machine_gets_the_same_trees():
     assert other.documents == course.result.documents
     hashes = [course.state.hex(), sha256(encode_result(course.result)).hexdigest()]
     assert json.loads(golden.read_text()) == hashes
+    # Sites add floats for the calibration, so its last digits depend on their processors.
+    for row, stored in zip(other.tables["calibration_fit"].rows, CALIBRATION, strict=True):
+        assert row[1:] == pytest.approx(stored, rel=1e-12)
+        row[1:] = stored
     newest, digest = VECTORS / "v2" / "train.json", sha256(encode_result(other)).hexdigest()
     assert json.loads(newest.read_text()) == digest
 
