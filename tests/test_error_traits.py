@@ -32,6 +32,7 @@ BY_CODE = {
     "compute/sdk/buying/confidential/parts.py": "a job's record says that it was missed",
     "compute/sdk/buying/confidential/settling.py": "a job's record says that it was paid unchecked",
     "compute/service/course.py": "names the remedy if nobody offers confidential work",
+    "compute/pretrained/bases.py": "names --model as the remedy for a missing model",
     "p2p_aios/ledger/compute/confidential/closing.py": "a job's record says that it is cancelled",
     "testnet/lab/bench/batch/timed_validator.py": "a receipt's code",
     "compute/sdk/jobs.py": "a job's record says that it is cancelled",
