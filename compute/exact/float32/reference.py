@@ -65,7 +65,7 @@ def add_product(total: Float32s, a: Float32s, b: Float32s | Packed) -> None:
 
 @_kernel
 def dot(a: Float32s, b: Float32s) -> float:
-    return float(_row_sums(a.reshape(1, -1) * b.reshape(1, -1))[0, 0])
+    return float(row_sums(a.reshape(1, -1) * b.reshape(1, -1))[0, 0])
 
 
 @_kernel
@@ -162,7 +162,7 @@ def attention_gradient(
     for own, seen, is_visible in _query_blocks(q, k, lengths, head_width, is_causal):
         weights, _ = _softmax(matmul(q[own], k[seen].T), scale, is_visible)
         d_weights = matmul(g[own], v[seen].T)
-        d_scores = (d_weights - _row_sums(d_weights * weights)) * weights * scale
+        d_scores = (d_weights - row_sums(d_weights * weights)) * weights * scale
         add_product(dq[own], d_scores, k[seen])
         add_product(dk[seen], d_scores.T, q[own])
         add_product(dv[seen], weights.T, g[own])
@@ -182,7 +182,7 @@ def _runs(lengths: Sequence[int]) -> list[slice]:
     return [slice(*ends) for ends in pairwise(accumulate(lengths, initial=0))]
 
 
-def _row_sums(x: Float32s) -> Float32s:
+def row_sums(x: Float32s) -> Float32s:
     """(rows, 1). Column j joins chain j mod 16. Then the chains are folded in half four times."""
     chains = np.zeros((len(x), CHAINS), np.float32)
     for block in _blocks(x.shape[1], CHAINS):
@@ -193,7 +193,7 @@ def _row_sums(x: Float32s) -> Float32s:
 
 
 def _row_means(x: Float32s) -> Float32s:
-    return _row_sums(x) / np.float32(x.shape[1])
+    return row_sums(x) / np.float32(x.shape[1])
 
 
 def _standardize(x: Float32s, is_centered: bool, epsilon: float) -> tuple[Float32s, Float32s]:
@@ -210,7 +210,7 @@ def _scale(head_width: int) -> float:
 def _softmax(x: Float32s, scale: float, is_visible: Values) -> tuple[Float32s, Float32s]:
     top = np.where(is_visible, x, -np.inf).max(axis=1, keepdims=True)
     powers: Float32s = np.where(is_visible, formulas.exp((x - top) * scale), 0)
-    totals = _row_sums(powers)
+    totals = row_sums(powers)
     return powers * (np.float32(1) / totals), totals
 
 

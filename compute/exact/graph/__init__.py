@@ -1,0 +1,13 @@
+"""Runs a graph of ONNX's operators with the same bits, and the same errors, on every machine.
+
+The graph always sees one row. Each tensor has a hidden first axis, with a place for each row of a
+group, or of length 1 if all rows share it. No operator can name that axis.
+
+`form` describes a graph, `program` runs it, and `meter` charges for that. The `operators` are
+written in numpy, and use `loops` where the order of a sum or the speed matters.
+"""
+
+from typing import Final
+
+VERSION: Final = 1
+"""Of the operators: their bits, their errors and their charges."""

@@ -1,0 +1,48 @@
+"""Sums, softmax and functions of tensors, with their charges, for several operators."""
+
+from collections.abc import Sequence
+from math import prod
+from typing import Final
+
+import numpy as np
+
+from compute.exact.graph.calls import Call
+from compute.exact.graph.form import Tensor
+from compute.exact.graph.loops import Function
+from compute.exact.graph.meter import PRODUCT_WORK, VALUE_WORK, check
+
+LINE_WORK: Final = 400
+"""What a compiled loop needs for each row of its matrix, however short."""
+
+
+def apply(call: Call, function: Function, x: Tensor) -> Tensor:
+    """Calculate a function of each value of float32."""
+    call.make_like(x, VALUE_WORK if function in ("factor", "relu") else PRODUCT_WORK, copies=2)
+    return call.loops.apply(function, x)
+
+
+def total(call: Call, x: Tensor, axes: Sequence[int]) -> Tensor:
+    """Add up numbers along ascending axes of numpy, which stay with the length 1."""
+    shape = [1 if axis in axes else length for axis, length in enumerate(x.shape)]
+    call.make_like(x, copies=2)
+    call.make(shape[1:], x.itemsize, LINE_WORK)
+    others = [axis for axis in range(x.ndim) if axis not in axes]
+    lines = x.transpose(*others, *axes).reshape(prod(shape), prod(x.shape[axis] for axis in axes))
+    sums: Tensor
+    if x.dtype.kind != "f" or not x.size:
+        sums = lines.sum(axis=1, dtype=x.dtype)
+    elif x.dtype == np.float64:
+        sums = np.add.accumulate(lines, axis=1)[:, -1]
+    else:
+        sums = call.loops.sum(lines)
+    return sums.reshape(shape)
+
+
+def softmax(call: Call, x: Tensor, axis: int) -> Tensor:
+    """Calculate it for float32, along an axis of numpy."""
+    check(axis % x.ndim, "there is no such axis")
+    x = x.swapaxes(axis, -1)
+    call.make_like(x, 2 * VALUE_WORK, copies=2)
+    call.make(x.shape[1:-1], 0, LINE_WORK)
+    y = call.loops.softmax(x.reshape(-1, x.shape[-1])).reshape(x.shape) if x.size else x
+    return y.swapaxes(axis, -1)

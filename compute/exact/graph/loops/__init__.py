@@ -1,0 +1,45 @@
+"""The inner loops of operators. `reference` defines their bits, and `compiled` repeats them."""
+
+from typing import Literal, Protocol, TypeAlias
+
+from compute.exact.float32.kernels import Packed
+from compute.exact.graph.form import Tensor
+
+Function: TypeAlias = Literal["factor", "relu", "sigmoid", "tanh", "erf", "gelu"]
+"""The names in `functions`."""
+
+
+class Loops(Protocol):
+    """Arrays are float32, with any strides, unless said otherwise. No loop charges a meter."""
+
+    IS_COMPILED: bool
+
+    def apply(self, function: Function, x: Tensor) -> Tensor:
+        """Calculate a function of each value."""
+
+    def clip(self, x: Tensor, low: float, high: float) -> Tensor:
+        """Calculate `functions.clip` of each value."""
+
+    def sum(self, x: Tensor) -> Tensor:
+        """Add up each row of a matrix, in 16 chains."""
+
+    def softmax(self, x: Tensor) -> Tensor:
+        """Calculate it for each row of a matrix. Masks may be -∞."""
+
+    def norm(self, x: Tensor, gain: Tensor, bias: Tensor | None, epsilon: float) -> Tensor:
+        """Normalize each row of a matrix, as `Kernels.norm`."""
+
+    def pack(self, b: Tensor) -> Tensor | Packed:
+        """Lay out a right factor. That changes no result."""
+
+    def matmul(self, a: Tensor, b: Tensor | Packed, bias: Tensor | None = None) -> Tensor:
+        """Calculate bias + a · b, as `Kernels.matmul`."""
+
+    def matmul_stacks(self, a: Tensor, b: Tensor) -> Tensor:
+        """Multiply matrices that are stacked along two first axes, which are equal in both."""
+
+    def matmul_doubles(self, a: Tensor, b: Tensor) -> Tensor:
+        """Multiply float64 matrices, stacked along one axis. Rounded terms are added in order."""
+
+    def weigh_taps(self, x: Tensor, starts: Tensor, taps: Tensor, w: Tensor, b: Tensor) -> Tensor:
+        """Convolve by channels: row i is b plus a chain of FMAs of x[starts[i] + taps[t]], w[t]."""
