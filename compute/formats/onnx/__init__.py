@@ -1,0 +1,1 @@
+"""The format `onnx`: a graph that its user brings."""

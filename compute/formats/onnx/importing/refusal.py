@@ -1,0 +1,65 @@
+"""Collects all that keeps a model from running, so that one error names it, with remedies."""
+
+import re
+from typing import Any, Final
+
+import numpy as np
+
+from compute.exact.graph.form import TYPES
+from p2p_aios.errors import Invalid
+
+_CAUSES_MAX: Final = 200
+_CAUSE_CHARS_MAX: Final = 120
+_TYPE_NAMES: Final = {
+    0: "undefined",
+    10: "float16",
+    14: "complex64",
+    15: "complex128",
+    16: "bfloat16",
+    21: "uint4",
+    22: "int4",
+    **dict.fromkeys((17, 18, 19, 20, 24), "float8"),
+}
+_REMEDIES: Final = {
+    r"^(Loop|Scan|If)$|^Sequence|(To|From)Sequence$": (
+        "Loops, branches and sequences do not run: export one step, or unroll them by exporting "
+        "with fixed shapes."
+    ),
+    r"^(Random|Bernoulli|Multinomial)": (
+        "Nobody could check a random result: make the noise an input of the model."
+    ),
+    r"training": "Export the model in evaluation mode, as after model.eval().",
+    r"^the type (b?float|u?int4)": "Export the model in float32, or quantized to int8.",
+    r"opset \d": "Export the model with opset 21.",
+    r" of the domain ": "Export the model without custom operators or a runtime's optimizations.",
+}
+
+
+class Refusal:
+    def __init__(self) -> None:
+        self._causes: set[str] = set()
+
+    def add(self, cause: str) -> None:
+        self._causes.add("".join(filter(str.isprintable, cause[:_CAUSE_CHARS_MAX])))
+
+    def read_type(self, number: int) -> np.dtype[Any]:
+        """Look up one of ONNX's types. For a refused one, float32 lets the search go on."""
+        if number not in TYPES:
+            self.add(f"the type {_TYPE_NAMES.get(number, number)}")
+        return TYPES.get(number, np.dtype(np.float32))
+
+    def check(self) -> None:
+        """Raise Invalid(`graph_unsupported`) if there is a cause."""
+        if not self._causes:
+            return
+        causes = sorted(self._causes)
+        remedies = [
+            remedy
+            for pattern, remedy in _REMEDIES.items()
+            if any(re.search(pattern, cause) for cause in causes)
+        ]
+        if len(causes) > _CAUSES_MAX:
+            causes[_CAUSES_MAX:] = [f"{len(causes) - _CAUSES_MAX:,} more"]
+        why = f"the model uses what AIOS does not run: {'; '.join(causes)}."
+        where = "docs/reference/onnx.md lists what runs"
+        raise Invalid("graph_unsupported", " ".join((why, *remedies, where)), unsupported=causes)
