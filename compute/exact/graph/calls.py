@@ -1,6 +1,7 @@
 """What an operator gets beside its inputs and attributes."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
@@ -42,6 +43,13 @@ class Call:
     def spend(self, work: int) -> None:
         """Charge each row for further work."""
         self.meter.spend(work)
+
+    @contextmanager
+    def passing(self) -> Iterator[None]:
+        """Let go of the memory that one turn of a loop has charged."""
+        held_bytes = self.meter.held_bytes
+        yield
+        self.meter.held_bytes = held_bytes
 
     def keep_texts(self, size_bytes: int) -> None:
         """Charge for new texts. They count until the row ends, because tensors share them."""

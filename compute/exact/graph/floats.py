@@ -38,6 +38,11 @@ def total(call: Call, x: Tensor, axes: Sequence[int]) -> Tensor:
     return sums.reshape(shape)
 
 
+def mean(call: Call, x: Tensor, axes: Sequence[int]) -> Tensor:
+    """Divide the `total` of floats by the number of its terms."""
+    return total(call, x, axes) / prod(x.shape[axis] for axis in axes)
+
+
 def softmax(call: Call, x: Tensor, axis: int) -> Tensor:
     """Calculate it for float32, along an axis of numpy."""
     check(axis % x.ndim, "there is no such axis")
