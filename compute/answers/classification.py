@@ -8,6 +8,7 @@ from compute.answers.skills import TEXT, Json, ReadQuestion, arguments_schema, r
 from compute.answers.transformer import TransformerSkill
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.heads import SequenceClassifier, softmax
+from compute.pretrained.api import Pretrained
 from p2p_aios.tables.names import listed
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import PretrainedBase
@@ -16,7 +17,7 @@ from p2p_aios.types.pretrained import PretrainedBase
 class HeadSkill(TransformerSkill):
     """What a pretrained classifier and a cross-encoder share."""
 
-    def __init__(self, base: PretrainedBase, arithmetic: int) -> None:
+    def __init__(self, base: PretrainedBase | Pretrained, arithmetic: int) -> None:
         super().__init__(base, arithmetic)
         self.head = self.pretrained.read_head()
 
@@ -34,7 +35,7 @@ class ClassifySkill(HeadSkill):
     skill = Skill.CLASSIFY
     input_schema = arguments_schema({"text": TEXT})
 
-    def __init__(self, base: PretrainedBase, arithmetic: int) -> None:
+    def __init__(self, base: PretrainedBase | Pretrained, arithmetic: int) -> None:
         super().__init__(base, arithmetic)
         self.classes = self.head.classes
         self.description = f"Predicts the class of a text. It knows {listed(self.classes)}."

@@ -17,13 +17,16 @@ class TransformerSkill:
     """Of answers. `skills_of` and an `Engine` set it, on a copy for each version."""
 
     def __init__(
-        self, base: PretrainedBase, arithmetic: int, tuning: tuple[LoraRecipe, Int32s] | None = None
+        self,
+        base: PretrainedBase | Pretrained,
+        arithmetic: int,
+        tuning: tuple[LoraRecipe, Int32s] | None = None,
     ) -> None:
         self._base, self._arithmetic, self._tuning = base, arithmetic, tuning
 
     @cached_property
     def pretrained(self) -> Pretrained:
-        pretrained = find_base(self._base)
+        pretrained = self._base if isinstance(self._base, Pretrained) else find_base(self._base)
         if self._tuning is not None:
             self._tuning[0].check_fit(pretrained.architecture)
         return pretrained
