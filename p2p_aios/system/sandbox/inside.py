@@ -50,12 +50,17 @@ def serve(work: Callable[[ReadPiece], Any], limits: ProcessLimits) -> None:
         enter_sandbox(limits)
         answer = {"answer": work(_read_piece)}
     except (AiosError, OSError) as error:
-        answer = {"refusal": tell_refusal(error)}
+        tell_fault(error)
     except Exception as error:  # noqa: BLE001 - a parser may raise anything for the file of a stranger
         # Its text could be as long as the file.
-        fault = Unavailable("sandbox_ended", f"the parser failed: {type(error).__name__}")
-        answer = {"refusal": tell_refusal(fault)}
-    print(json.dumps(answer), flush=True)
+        tell_fault(Unavailable("sandbox_ended", f"the parser failed: {type(error).__name__}"))
+    else:
+        print(json.dumps(answer), flush=True)
+
+
+def tell_fault(fault: AiosError | OSError) -> None:
+    """Print the error that the parent will raise. The program must then end."""
+    print(json.dumps({"refusal": tell_refusal(fault)}), flush=True)
 
 
 def serve_replies(reply: Callable[[bytes], bytes | memoryview], limits: ProcessLimits) -> None:

@@ -101,7 +101,7 @@ class TensorReader:
         name = f"the model's external data {location[:200]!a}"
         if self._path is None or (target := _locate(self._path, location)) is None:
             raise malformed(f"{name} must lie inside the model's folder")
-        if not os.path.isfile(target):  # noqa: PTH113  Path raises for a name that is too long.
+        if not os.path.isfile(target):  # Path raises for a name that is too long.
             raise malformed(f"{name} is missing; keep it beside {self._path.name}")
         is_whole = entries.get("length", "0") in ("0", str(size_bytes))
         if not (is_whole and re.fullmatch("[0-9]{1,18}", offset)):

@@ -1,0 +1,59 @@
+"""The program that runs a stranger's graph. It compiles, fences itself, and only then reads.
+
+question                    reply
+each blob of the graph      nothing, and after the last one the cost of loading
+a ceiling, with feeds       the first outcome of these rows
+nothing                     their next outcome
+"""
+
+import sys
+from collections.abc import Iterator
+
+from compute.exact.graph.form import Cost
+from compute.exact.graph.known import checked_loops
+from compute.exact.graph.loops import Loops
+from compute.exact.graph.program import Outcome, Program
+from compute.formats.onnx.canonical import decode_graph
+from compute.formats.onnx.outcomes import bound_outcomes, encode_outcome
+from compute.formats.onnx.packing import unpack
+from p2p_aios.codec import cbor
+from p2p_aios.errors import Unavailable
+from p2p_aios.system.sandbox.inside import ProcessLimits, serve_replies, tell_fault
+
+
+class GraphServer:
+    def __init__(self, loops: Loops, blob_count: int) -> None:
+        self._loops, self._blob_count = loops, blob_count
+        self._blobs: list[bytes] = []
+        self._program: Program | None = None
+        self._outcomes: Iterator[Outcome] = iter(())
+
+    def reply(self, question: bytes) -> bytes:
+        if self._program is None:
+            return self._load(question)
+        if question:
+            ceiling, feeds = unpack([question])
+            self._outcomes = bound_outcomes(self._program.run(feeds, Cost(*ceiling)))
+        return encode_outcome(next(self._outcomes))
+
+    def _load(self, blob: bytes) -> bytes:
+        self._blobs.append(blob)
+        if len(self._blobs) < self._blob_count:
+            return b""
+        self._program = Program(decode_graph(self._blobs), self._loops)
+        self._blobs.clear()
+        return cbor.encode([*self._program.loading_cost])
+
+
+def main() -> None:
+    blob_count, memory_bytes, processor_s = map(int, sys.argv[1:])
+    try:
+        server = GraphServer(checked_loops(), blob_count)
+    except Unavailable as fault:
+        tell_fault(fault)
+    else:
+        serve_replies(server.reply, ProcessLimits(memory_bytes, processor_s))
+
+
+if __name__ == "__main__":
+    main()
