@@ -40,7 +40,8 @@ def total(call: Call, x: Tensor, axes: Sequence[int]) -> Tensor:
 
 def mean(call: Call, x: Tensor, axes: Sequence[int]) -> Tensor:
     """Divide the `total` of floats by the number of its terms."""
-    return total(call, x, axes) / prod(x.shape[axis] for axis in axes)
+    means: Tensor = total(call, x, axes) / prod(x.shape[axis] for axis in axes)
+    return means
 
 
 def softmax(call: Call, x: Tensor, axis: int) -> Tensor:

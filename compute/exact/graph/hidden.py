@@ -69,7 +69,7 @@ def shared(x: Tensor) -> Tensor:
 def check_rows(holds: Tensor, why: str) -> None:
     """Fail the rows in which a condition is false anywhere. The others stay together."""
     if not holds.all():
-        check(agreed(holds.reshape(len(holds), -1).all(axis=1).tolist()), why)
+        check(agreed([bool(row.all()) for row in holds]), why)
 
 
 def check_one_type(*xs: Tensor | None) -> None:

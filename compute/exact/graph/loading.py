@@ -13,7 +13,7 @@ import numpy as np
 from compute.exact.graph.calls import PREPARING_WORK
 from compute.exact.graph.form import NODE_VALUES_MAX, NODES_MAX, TEXT, Cost, Graph, Tensor
 from compute.exact.graph.loops import Loops
-from compute.exact.graph.meter import NODE_WORK, Meter
+from compute.exact.graph.meter import NODE_WORK, Meter, unsupported
 from compute.exact.graph.operators import find_unsupported
 from compute.exact.graph.steps import Step, row_bytes
 from p2p_aios.errors import Invalid
@@ -40,16 +40,16 @@ def check_graph(graph: Graph) -> None:
     """Check its form. Raises Invalid: `graph_unsupported`, `graph_malformed`."""
     if len(graph.nodes) > NODES_MAX or max(graph.inputs, len(graph.outputs)) > NODE_VALUES_MAX:
         why = f"a graph has at most {NODES_MAX:,} nodes, and {NODE_VALUES_MAX:,} inputs or outputs"
-        raise Invalid("graph_unsupported", why)
+        raise unsupported(why)
     if lacking := sorted(set(filter(None, map(find_unsupported, graph.nodes)))):
-        raise Invalid("graph_unsupported", f"these operators do not run: {'; '.join(lacking)}")
+        raise unsupported(f"these operators do not run: {'; '.join(lacking)}")
     count = graph.inputs + len(graph.constants)
     for node in graph.nodes:
         if not all(value is None or 0 <= value < count for value in node.inputs):
             raise Invalid("graph_malformed", f"{node.operator} reads a value before it is made")
         count += node.outputs
     if count + sum(len(node.inputs) for node in graph.nodes) > 8 * NODES_MAX:
-        raise Invalid("graph_unsupported", "the nodes have too many inputs and outputs")
+        raise unsupported("the nodes have too many inputs and outputs")
     if not all(0 <= value < count for value in graph.outputs):
         raise Invalid("graph_malformed", "no node makes an output of the graph")
 
@@ -77,12 +77,15 @@ def load_graph(graph: Graph, loops: Loops) -> LoadedGraph:
 
 def _bind(graph: Graph, loops: Loops, meter: Meter) -> list[Step]:
     steps, count = [], graph.inputs + len(graph.constants)
+    faults: dict[str, str] = {}
     for node in graph.nodes:
         try:
             steps.append(Step(node, count, loops, meter))
         except Invalid as fault:
-            raise Invalid("graph_malformed", f"{node.operator}: {fault.message}") from fault
+            faults.setdefault(node.operator, f"{node.operator}: {fault.message}")
         count += node.outputs
+    if faults:
+        raise unsupported(f"these nodes do not run: {'; '.join(faults.values())}")
     return steps
 
 

@@ -76,6 +76,11 @@ def failed(why: str) -> Invalid:
     return Invalid("graph_failed", why)
 
 
+def unsupported(why: str) -> Invalid:
+    """Make the error for attributes that ONNX allows, but that do not run here."""
+    return Invalid("graph_unsupported", why)
+
+
 def check(is_true: object, why: str) -> None:
     """Fail unless it holds. The rows of a group that fails are tried again one by one."""
     if not is_true:

@@ -23,9 +23,11 @@ from compute.exact.graph.steps import row_bytes
 from compute.exact.quantize import Int64s
 from p2p_aios.errors import Invalid
 
-_GROUP_BYTES: Final = 1 << 23
+_GROUP_BYTES: Final = 1 << 24
 """The tensors of a group should stay in the processor's caches."""
 _GROUP_ROWS_MAX: Final = 4096
+_REUSED_BYTES: Final = 31 << 20
+"""Once glibc has freed such a block, it reuses the memory of smaller ones without page faults."""
 _SORTINGS_MAX: Final = 3
 """A group is sorted by keys so often, which copies its tensors. Then its rows go on alone."""
 
@@ -71,6 +73,7 @@ class Program:
         self._steps, self._constants, self.loading_cost = load_graph(graph, loops)
         self._outputs = graph.outputs
         self._group_rows = 1
+        np.empty(_REUSED_BYTES, np.uint8)
 
     def run(self, feeds: Sequence[Tensor], ceiling: Cost = COST_MAX) -> Iterator[Outcome]:
         """Calculate rows. Each is in one outcome, and these come in any order.

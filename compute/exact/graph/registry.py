@@ -86,10 +86,8 @@ class Operator:
         for name, value in attributes.items():
             if _annotation(self._attributes[name]) == Ints:
                 attributes[name] = tuple(value.tolist())
-        if inspect.isclass(self.code):
-            bound: Callable[..., Any] = self.code(call, **attributes)
-            return bound
-        return partial(self.code, **attributes)
+        bound = partial(self.code, **attributes)
+        return bound(call) if inspect.isclass(self.code) else bound
 
     def _input(self, place: int) -> Parameter:
         return self._inputs[min(place, len(self._inputs) - 1)]

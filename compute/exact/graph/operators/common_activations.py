@@ -10,7 +10,7 @@ from compute.exact.graph.calls import Call
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.hidden import axis_of, check_one_type, known
 from compute.exact.graph.loops import Function, functions
-from compute.exact.graph.meter import PRODUCT_WORK, VALUE_WORK, check
+from compute.exact.graph.meter import CALL_WORK, PRODUCT_WORK, VALUE_WORK, check
 from compute.exact.graph.registry import Floats, Numbers, Singles, operator
 
 _GELU_SLOPE: Final = 1.5957691216057308
@@ -71,6 +71,7 @@ def softmax(call: Call, x: Floats, *, axis: int = -1) -> Tensor:
         return floats.softmax(call, x, axis)
     check(x.shape[axis], "the input is empty")
     call.make_like(x, doubles.FUNCTION_WORK + 2 * PRODUCT_WORK, copies=12)
+    call.spend(doubles.FUNCTION_CALLS * CALL_WORK)
     weights = doubles.exp(x - x.max(axis=axis, keepdims=True))
     y: Tensor = weights / floats.total(call, weights, [axis])
     return y
@@ -80,4 +81,5 @@ def _apply(call: Call, x: Tensor, single: Function, double: Callable[[Tensor], T
     if x.dtype == np.float32:
         return floats.apply(call, single, x)
     call.make_like(x, doubles.FUNCTION_WORK, copies=12)
+    call.spend(doubles.FUNCTION_CALLS * CALL_WORK)
     return double(x)
