@@ -9,7 +9,7 @@ from compute.answers.reranking import RerankSkill
 from compute.answers.skills import ModelSkill
 from compute.export.api import TrainedModel
 from compute.models.lora.recipe import LoraRecipe
-from compute.pretrained.api import Pretrained, find_base
+from compute.pretrained.api import find_base
 from p2p_aios.errors import require
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import PretrainedBase
@@ -23,10 +23,9 @@ def language_skills(model: TrainedModel) -> list[ModelSkill]:
     return [DecideSkill(model), EmbedSkill(base, arithmetic, tuning)]
 
 
-def pretrained_skills(base: PretrainedBase | Pretrained, arithmetic: int) -> list[ModelSkill]:
+def pretrained_skills(base: PretrainedBase, arithmetic: int) -> list[ModelSkill]:
     """Raises as `find_base` and `Pretrained.skill`."""
-    pretrained = base if isinstance(base, Pretrained) else find_base(base)
-    if not pretrained.architecture.is_decoder:
+    if not (pretrained := find_base(base)).architecture.is_decoder:
         if pretrained.skill is Skill.CLASSIFY:
             return [ClassifySkill(base, arithmetic)]
         if pretrained.skill is Skill.RERANK:
