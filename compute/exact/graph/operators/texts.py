@@ -32,10 +32,10 @@ TokenPattern: TypeAlias = Literal[
     "[^ ]+",
     ".",
 ]
-"""Python finds these in linear time, and finds what RE2 does."""
+"""Python finds these in linear time, and finds what RE2 does. A dot also takes line breaks."""
 
 _FINDERS: Final = {
-    pattern: re.compile(pattern.replace(r"\S", r"[^\t\n\f\r ]"), re.ASCII).findall
+    pattern: re.compile(pattern.replace(r"\S", r"[^\t\n\f\r ]"), re.ASCII | re.DOTALL).findall
     for pattern in get_args(TokenPattern)
 }
 _TEXT_BYTES: Final = 96
@@ -135,7 +135,7 @@ class RegexFullMatch:
 
 @operator("TfIdfVectorizer")
 class TfIdfVectorizer:
-    """Counts n-grams. As in ONNX Runtime, the weights are in the order of the output."""
+    """Counts the n-grams of its pool. Weights are in the order of the pool, too."""
 
     def __init__(
         self,
@@ -154,7 +154,7 @@ class TfIdfVectorizer:
         pool = one_of(pool_int64s, pool_strings)
         check(0 < min_gram_length <= max_gram_length and max_skip_count >= 0, "a length is wrong")
         call.make((len(pool) + ngram_indexes.size,), 64, 3 * OBJECT_WORK)
-        call.spend(CALL_WORK * ngram_counts.size)
+        call.spend(CALL_WORK * (30 + ngram_counts.size))
         words = _spell(pool)
         grams = _cut_grams(words, ngram_counts.ravel().tolist())
         check(ngram_indexes.shape == (len(grams),), "each n-gram needs one index")
@@ -162,10 +162,12 @@ class TfIdfVectorizer:
         check(len(self._columns) == len(grams), "an n-gram occurs twice")
         self._width = int(ngram_indexes.max()) + 1
         check_range(ngram_indexes, self._width, "column")
-        self._weights = weights if mode != "TF" and weights is not None and weights.size else None
-        if self._weights is not None:
-            check_lists(self._weights, ngram_indexes)
-            check_range(ngram_indexes, len(self._weights), "weight")
+        call.make((self._width,), 12)
+        self._weights = np.ones(self._width, np.float32)
+        if mode != "TF" and weights is not None and weights.size:
+            check_lists(weights, ngram_indexes)
+            check(np.bincount(ngram_indexes).max() == 1, "a column has two weights")
+            self._weights[ngram_indexes] = weights
         self._lengths = range(min_gram_length, min(max_gram_length, ngram_counts.size) + 1)
         self._word_work = 2 * OBJECT_WORK + COMPARING_WORK * max(map(len, words))
         self._mode, self._skips, self._kind = mode, max_skip_count, pool.dtype.kind
@@ -184,7 +186,7 @@ class TfIdfVectorizer:
             for step in range(1, steps + 1):
                 places += self._find(words, count, length, step)
         found = np.array(places, np.int64)
-        weights = np.float32(1) if self._weights is None else self._weights[found % self._width]
+        weights = self._weights[found % self._width]
         if self._mode == "IDF":
             y[found] = weights
         else:
@@ -221,7 +223,7 @@ def _cut_grams(words: list[str], starts: list[int]) -> list[tuple[str, ...]]:
 def _charge_copies(call: Call, x: Tensor) -> None:
     characters, count = _count_characters(call, x), count_values(x.shape[1:])
     size_bytes = _TEXT_BYTES * count + _CHARACTER_BYTES * characters
-    call.make((), size_bytes, 2 * OBJECT_WORK * count + _CHARACTER_WORK * characters)
+    call.make((), 2 * size_bytes, 2 * OBJECT_WORK * count + _CHARACTER_WORK * characters)
     call.keep_texts(size_bytes)
 
 

@@ -26,7 +26,6 @@ _MODES: Final = np.array(
 _LEAF: Final = 6
 _MEMBER: Final = 6
 """The last mode of TreeEnsemble, whose leaves have none."""
-_TRANSFORMS: Final[tuple[Transform, ...]] = ("NONE", "SOFTMAX", "LOGISTIC")
 _NO_BASE: Final = np.zeros(1, np.float32)
 
 
@@ -150,6 +149,8 @@ class TreeRegressor:
 
 @operator("TreeEnsemble")
 class TreeEnsemble:
+    """No `post_transform` runs, because ONNX and ONNX Runtime number them differently."""
+
     def __init__(
         self,
         call: Call,
@@ -169,9 +170,9 @@ class TreeEnsemble:
         nodes_hitrates: Floats | None = None,
         membership_values: Floats | None = None,
         aggregate_function: Literal[0, 1] = 1,
-        post_transform: Literal[0, 1, 2] = 0,
+        post_transform: Literal[0] = 0,
     ) -> None:
-        del nodes_hitrates
+        del nodes_hitrates, post_transform
         members = one_of(membership_values, default=np.empty(0))
         count, leaves = nodes_modes.size, leaf_weights.size
         call.make((count + len(members),), 80, OBJECT_WORK)
@@ -196,14 +197,9 @@ class TreeEnsemble:
         branches = _chain_members(branches, members)
         self._forest = Forest(call, tree_roots.ravel(), branches, leaves, votes, n_targets)
         self._divisor = self._forest.trees if aggregate_function == 0 else 1
-        self._transform = _TRANSFORMS[post_transform]
-        check_transform(self._transform, n_targets)
 
     def __call__(self, call: Call, x: Floats) -> Tensor:
-        scores = self._forest.sum(call, x) / self._divisor
-        if self._transform == "NONE":
-            return scores
-        return transform(call, self._transform, scores).astype(x.dtype)
+        return self._forest.sum(call, x) / self._divisor
 
 
 def _check_base(base: Tensor, targets: int) -> None:

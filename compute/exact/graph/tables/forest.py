@@ -65,7 +65,7 @@ class Forest:
         check_lists(*votes)
         nodes = len(branches.modes) + leaves
         call.make((nodes + len(votes.leaves) + len(roots),), 64, 2 * OBJECT_WORK)
-        call.spend(100 * CALL_WORK)
+        call.spend(200 * CALL_WORK)
         check(len(roots) and 0 < targets < NUMBER_END, "there are no trees, or no targets")
         check(nodes + len(votes.leaves) < NUMBER_END, "there are too many nodes")
         for numbers in (roots, branches.if_true, branches.if_false):

@@ -45,12 +45,13 @@ class Lookup:
     """Finds the places of texts or numbers in a list that is not empty. NaN finds NaN."""
 
     def __init__(self, call: Call, keys: Tensor) -> None:
+        call.spend(20 * CALL_WORK)
         self.dtype = keys.dtype
         if keys.dtype == TEXT:
             call.make(keys.shape, 80, 2 * OBJECT_WORK)
             self._places = {key: place for place, key in enumerate(keys.tolist())}
             is_repeated = len(self._places) < len(keys)
-            self.work = OBJECT_WORK + COMPARING_WORK * max(map(len, self._places))
+            self.work = 2 * OBJECT_WORK + COMPARING_WORK * max(map(len, self._places))
         else:
             # Numbers could be chosen to collide in a dictionary.
             call.make(keys.shape, 24, OBJECT_WORK)

@@ -41,7 +41,7 @@ class Pattern:
 
     def __init__(self, call: Call, pattern: str) -> None:
         _require(len(pattern) <= _LENGTH_MAX)
-        call.make((len(pattern),), 16, 3 * OBJECT_WORK)
+        call.make((len(pattern),), 16, 8 * OBJECT_WORK)
         self._tokens = ["", "", *reversed(_TOKEN.findall(pattern))]
         self._bounds: list[list[int]] = [[]]
         self._following: list[list[int]] = [[]]
@@ -101,7 +101,7 @@ class Pattern:
         return _Part(first, last, may_be_empty)
 
     def _read_atom(self, call: Call, depth: int) -> _Part:
-        call.make((), 256, 10 * OBJECT_WORK)
+        call.make((), 512, 10 * OBJECT_WORK)
         if self._take("("):
             _require(not self._take("?") or self._take(":"))
             part = self._read_choice(call, depth + 1)

@@ -61,6 +61,7 @@ class Vectors:
         """values: so many vectors of float32, one after the other."""
         check(count > 0 and values.size and not values.size % count, "the coefficients do not fit")
         call.make((values.size,), 12, 4 * VALUE_WORK)
+        call.spend(20 * CALL_WORK)
         check(np.isfinite(values).all(), "a coefficient is not finite")
         self._columns = values.reshape(count, -1).T.astype(np.float64, order="C")
 
