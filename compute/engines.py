@@ -69,6 +69,7 @@ A pretrained classifier reads the column --text.
 \b
 aios job run predict texts.csv --model OWNER/NAME -o classes.csv
 aios job run predict new.csv --model model -o predictions.csv
+aios job run predict claims.csv --model model.onnx -o predictions.csv
 aios job run predict photos/ --model leaves -o predictions.csv
 """
 _CHAT_HELP: Final = """Answer each line of a batch file of OpenAI, also with a schema or tools.
@@ -121,8 +122,18 @@ FORMATS: Final = {
         version=2,
         own_tasks={"predict": "compute.formats.trained.predicting:TrainedPredictTask"},
     ),
+    "onnx": FormatEntry(
+        "compute.formats.onnx.model:OnnxModel",
+        (Skill.CLASSIFY,),
+        own_tasks={"predict": "compute.formats.onnx.predicting:GraphPredictTask"},
+    ),
     "transformers": FormatEntry(
         "compute.formats.transformers.model:TransformersModel",
+        (Skill.EMBED, Skill.CLASSIFY, Skill.CHAT, Skill.RERANK),
+        version=2,
+    ),
+    "folder": FormatEntry(
+        "compute.formats.transformers.folder:FolderModel",
         (Skill.EMBED, Skill.CLASSIFY, Skill.CHAT, Skill.RERANK),
         version=2,
     ),

@@ -47,14 +47,16 @@ def predict(
     keep: Any = None,
     positive: str | int | None = None,
     threshold: float | None = None,
+    columns: Any = None,
     **options: Any,
 ) -> Any:
     """Calculate the `prediction` for each row, and the probability of each class.
 
-    model: what `train` returns, a folder, or a pretrained classifier of the column `text`.
+    model: what `train` returns, a folder, an ONNX file, or a pretrained classifier of the column
+    `text`. columns: those for a wide input of an ONNX model, in the order of its training.
     """
     request = "predict", read_features, rows, model, text, keep, read_wishes(options)
-    return run_batch(BatchRequest(*request, positive, threshold))
+    return run_batch(BatchRequest(*request, positive, threshold, columns))
 
 
 def rerank(

@@ -4,10 +4,12 @@
 """
 
 import logging
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
 from compute.answers.skills import ModelSkill
@@ -20,6 +22,7 @@ from compute.engines import (
     load_code,
 )
 from compute.features.document import ImageFeature
+from compute.images.shaping import ImageShaping
 from p2p_aios.codec.cid import cid_of, format_cid, matches
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
@@ -62,15 +65,23 @@ class OpenedModel(ABC):
     oldest_version: int | None = None
     """An earlier one in which older workers can run it, perhaps with other last digits."""
     embedding: EmbeddingRule | None = None
-    image: ImageFeature | None = None
+    image: ImageFeature | ImageShaping | None = None
     """How its images are read, if it takes such."""
     row_work: int = 0
     """Multiplications for one row, for prices and deadlines. For texts they follow from `base`."""
+    files: tuple[Path, ...] = ()
+    """From which it was opened. No output may replace them."""
+    label: str = ""
+    """The column that it predicts, if its files tell that."""
 
     @classmethod
     @abstractmethod
     def recognizes(cls, name: str) -> bool:
         """Tell whether a user's `--model` means this format. It must be quick."""
+
+    @classmethod  # noqa: B027
+    def check_name(cls, name: str) -> None:
+        """Refuse a file that it recognizes only to say how to convert it. Raises Invalid."""
 
     @classmethod
     @abstractmethod
@@ -96,6 +107,15 @@ class OpenedModel(ABC):
     def find_former(self) -> Self | None:
         """Find the same model under the id that an earlier release gave it, if that differs."""
         return None
+
+    def brought(self) -> "OpenedModel | None":
+        """Pack a local base into blobs, for a network that does not accept it. Raises Invalid."""
+        return None
+
+    @property
+    def output_name(self) -> str:
+        """What an output calls it. Checks write outputs again, so it must never change."""
+        return self.base.title if self.base else self.format
 
     @property
     def table_purpose(self) -> "TablePurpose | None":
@@ -133,6 +153,7 @@ def open_model(name: str, use: ModelUse) -> OpenedModel:
     format = recognize_format(name) or DEFAULT_FORMAT
     entry = find_format(format)
     if use.skill is not None and use.skill not in entry.skills:
+        load_code(entry.code).check_name(name)
         raise cannot(use.skill, format)
     model: OpenedModel = load_code(entry.code).open(name, use)
     return replace(model, format=format)
@@ -149,7 +170,14 @@ def load_spec(
     return replace(model, format=engine.format, version=engine.format_version)
 
 
+def check_model_file(name: str) -> None:
+    """Let the format of a file refuse it, as `OpenedModel.check_name`."""
+    if os.path.isfile(name) and (format := _recognize(name, FORMATS)):
+        load_code(FORMATS[format].code).check_name(name)
+
+
 def cannot(skill: Skill, format: str = "") -> Invalid:
     """Make the error for a model that lacks a skill."""
-    subject = "a GGUF file only writes text, and" if format == "gguf" else "this model"
+    only = {"gguf": "a GGUF file only writes text, and", "onnx": "an ONNX model only predicts, and"}
+    subject = only.get(format, "this model")
     return Invalid("pretrained_misfit", f"{subject} cannot {skill.name.lower()}")

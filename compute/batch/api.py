@@ -4,6 +4,8 @@ from compute.batch.blocks import InputRow, Questions, RowBlock, RowError, encode
 from compute.batch.calculating import choose_model
 from compute.batch.column_rows import ColumnRows
 from compute.batch.columns import (
+    ClassColumns,
+    DecidingColumns,
     NumberColumns,
     ResultColumns,
     VectorColumns,
@@ -32,8 +34,8 @@ from compute.batch.key_file import (
 from compute.batch.legacy import ChosenModel, name_sealed_input
 from compute.batch.openai_files import ENDPOINTS, check_requests, compare_downloads, split_output
 from compute.batch.parts import EvenResults, RowResult
-from compute.batch.progress import counting_passes, following_passes
-from compute.batch.reading import BROKEN_LINE, OpenedTable
+from compute.batch.progress import counting_passes, following_passes, named_pass, tell_share
+from compute.batch.reading import BROKEN_LINE, OpenedTable, TableInput
 from compute.batch.record import (
     RECORD_SUFFIX,
     JobRecord,
@@ -50,5 +52,5 @@ from compute.batch.record_file import (
 )
 from compute.batch.sequences import PieceReader, join_pieces
 from compute.batch.sources import BatchSources, has_shards, hash_source, name_sources, open_sources
-from compute.batch.task import BYTE_WORK, ROW_WORK_PER_S, RowTask, TableTask
+from compute.batch.task import BYTE_WORK, FRAME_BYTES, ROW_WORK_PER_S, RowTask, TableTask
 from compute.batch.writing import ROW_MISSING, AnsweredBlocks, WrittenOutput

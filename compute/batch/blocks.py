@@ -85,7 +85,7 @@ SingleQuestions = Iterable[tuple[bytes | RowError, tuple[Any, ...]]]
 """For each row: what a worker gets, or its error; and its cells of `RowBlock.kept`."""
 
 
-def gather_rows(rows: SingleQuestions) -> Questions:
+def gather_rows(rows: SingleQuestions, rows_max: int = GATHERED_ROWS) -> Questions:
     """Make blocks of rows that are read one by one."""
     asked: list[bytes | RowError] = []
     kept, size = [], 0
@@ -93,7 +93,7 @@ def gather_rows(rows: SingleQuestions) -> Questions:
         asked.append(question)
         kept.append(cells)
         size += len(question) if isinstance(question, bytes) else 0
-        if len(asked) == GATHERED_ROWS or size >= GATHERED_BYTES:
+        if len(asked) == rows_max or size >= GATHERED_BYTES:
             yield RowBlock.of(asked, [*zip(*kept, strict=True)])
             asked, kept, size = [], [], 0
     if asked:

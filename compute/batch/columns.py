@@ -1,21 +1,25 @@
 """The columns that the results of a task give in an output, and those that several tasks use."""
 
 from collections.abc import Sequence
-from typing import Protocol
+from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 import pyarrow as pa
+from numpy.typing import NDArray
 
 from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
+from compute.exact.quantize import Float64s, Int64s
 from compute.export.api import PredictedRows, prediction_cells
+from compute.features.api import choose_decision
+from compute.features.document import ClassLabel
 from p2p_aios.errors import Invalid
 
 
 class ResultColumns(Protocol):
     names: Sequence[str]
     value_bytes: int
-    """Of the result of one row."""
+    """Of the result of one row. 0 if they differ: `is_sound` then gets them singly."""
     is_prediction: bool
     """Whether the output looks like that of `aios model predict`, which has no `is_cut`."""
 
@@ -24,6 +28,17 @@ class ResultColumns(Protocol):
 
     def cells(self, values: bytes, is_csv: bool, /) -> list[pa.Array]:
         """Make the columns for sound values, which follow one another."""
+
+
+@runtime_checkable
+class DecidingColumns(Protocol):
+    """Those of a model that `aios model score` can compare with labels."""
+
+    classes: tuple[str, ...]
+    """A regression has none."""
+
+    def decide(self, values: bytes, /) -> tuple[NDArray[Any], Float64s]:
+        """Give the place of each row's class, or its number; and its scores for the classes."""
 
 
 class NumberColumns:
@@ -58,6 +73,45 @@ class VectorColumns:
     def cells(self, values: bytes, _is_csv: bool) -> list[pa.Array]:
         vectors = pa.FixedSizeListArray.from_arrays(np.frombuffer(values, "<f4"), self._width)
         return [vectors.cast(pa.list_(pa.float32()))]
+
+
+class ClassColumns:
+    """A prediction from probabilities in float64. It decides as `choose_classes`."""
+
+    is_prediction = True
+
+    def __init__(
+        self, classes: tuple[str, ...], positive: str | None, threshold: float | None
+    ) -> None:
+        if threshold is not None and positive is None:
+            raise Invalid("decision_malformed", "name the class of --threshold with --positive")
+        rule = choose_decision(ClassLabel("class", classes), positive, threshold)
+        self.names: Sequence[str] = ["prediction", *(f"probability_{name}" for name in classes)]
+        self.value_bytes = 8 * len(classes)
+        self._classes, self._threshold = np.array(classes, object), threshold
+        self._positive = classes.index(rule.positive) if rule else 0
+
+    def is_sound(self, value: bytes) -> bool:
+        probabilities = np.frombuffer(value, "<f8")
+        return bool(((probabilities >= 0) & (probabilities <= 1)).all())
+
+    def cells(self, values: bytes, is_csv: bool) -> list[pa.Array]:
+        probabilities = np.frombuffer(values, "<f8").reshape(-1, len(self._classes))
+        predicted = PredictedRows(self._classes[self.choose(probabilities)], probabilities)
+        return predicted_cells(predicted, is_csv)
+
+    def choose(self, probabilities: Float64s) -> Int64s:
+        """Find the place of each row's class."""
+        ranks = probabilities.copy()
+        if self._threshold is not None:
+            is_positive = probabilities[:, self._positive] >= self._threshold
+            ranks[:, self._positive] = np.where(is_positive, np.inf, -np.inf)
+        return np.asarray(ranks.argmax(axis=1))
+
+
+def is_result(columns: ResultColumns, value: bytes) -> bool:
+    """Tell whether this is one sound value."""
+    return columns.value_bytes in (0, len(value)) and columns.is_sound(value)
 
 
 def float_result(numbers: Sequence[float], is_cut: bool = False) -> RowResult:

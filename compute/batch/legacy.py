@@ -74,7 +74,7 @@ class ChosenModel:
 
     @property
     def image(self) -> ImageFeature | None:
-        return self.task.model.image
+        return image if isinstance(image := self.task.model.image, ImageFeature) else None
 
     @property
     def reader(self) -> ReaderVersion | None:

@@ -31,10 +31,10 @@ from compute.batch.record import ReadingOptions
 from compute.batch.shard_files import has_shards
 from compute.batch.shards import list_row_folders, open_cells
 from compute.batch.table_parts import BROKEN
-from compute.export.image_rows import FILE_COLUMN, ImageReader, find_paths, named_images
+from compute.exact.pixels import Pixels
+from compute.export.image_rows import FILE_COLUMN, ImageReader, ImageUse, find_paths, named_images
 from compute.features.api import TableColumns, naming_cell
 from compute.features.cells import as_text
-from compute.features.document import ImageFeature
 from compute.images.formats import ReaderVersion
 from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
@@ -45,6 +45,7 @@ from p2p_aios.tables.texts import cell_texts, is_text
 
 CELLS_AT_ONCE: Final = 1 << 21
 _Asked = Iterable[bytes | RowError]
+_EncodePixels = Callable[[Pixels], bytes | RowError]
 _NO_OBJECTS: Final = (
     'each line must be one JSON object, such as {"text": "a text"}; a file with an array of such '
     "objects needs the suffix .json"
@@ -86,11 +87,11 @@ class OpenedTable:
         with named_pass("finding the types of the columns"):
             return ScannedTable(self.cells, must_be_clear, codes)
 
-    def slice_texts(self, names: list[str]) -> Iterator[pa.Table]:
+    def slice_texts(self, names: list[str], rows_max: int = GATHERED_ROWS) -> Iterator[pa.Table]:
         """Read slices in which these columns are texts. Their results may be large."""
         options = replace(self.cells.options, text=(*self.cells.options.text, *names))
         with_texts = replace(self, cells=replace(self.cells, options=options))
-        return self.slice(with_texts.scan(lambda _: False, ()), names, GATHERED_ROWS)
+        return self.slice(with_texts.scan(lambda _: False, ()), names, min(rows_max, GATHERED_ROWS))
 
     def block_of_rows(self, part: pa.Table, asked: _Asked) -> RowBlock:
         """Make the block of a slice, from the question or the error of each row."""
@@ -148,16 +149,23 @@ class TableInput:
                         texts[key] = as_text(part[name])
                 yield table.block_of_rows(part, map(encode_texts, pa.table(texts).to_pylist()))
 
-    def read_images(self, image: ImageFeature, key: str) -> Questions:
+    def read_images(self, image: ImageUse, key: str) -> Questions:
         """Read a folder of images, or a table of their paths, as rows with pixels under `key`."""
+        return self.read_pixels(
+            image, lambda it: encode_row({key: b64encode(it.tobytes()).decode()})
+        )
+
+    def read_pixels(
+        self, image: ImageUse, encode: _EncodePixels, rows_max: int = GATHERED_ROWS
+    ) -> Questions:
+        """Read images as `read_images`, for a task that makes its own rows of their pixels."""
         if not has_shards(self.path) and (
             images := named_images(image, self.path, self.image_reader)
         ):
             cells = images.table.append_column(BROKEN, [np.zeros(len(images.cells), np.bool_)])
             kept = [FILE_COLUMN, *_find_columns(images.table, *self.options.keep)]
-            yield from _gather(
-                cells, _encode_images(images.reader, key, _telling(images.cells)), kept
-            )
+            asked = _encode_images(images.reader, encode, _telling(images.cells))
+            yield from _gather(cells, asked, kept, rows_max)
             self.notes.extend(images.notes)
             return
         with self.open() as table:
@@ -168,8 +176,8 @@ class TableInput:
             for part in table.slice_texts([name]):
                 with naming_cell(name):
                     paths = as_text(part[name]).to_pylist()
-                asked = _encode_images(reader, key, _beside_shards(reader, paths, folders))
-                yield from _gather(part, asked, [name, *table.kept])
+                asked = _encode_images(reader, encode, _beside_shards(reader, paths, folders))
+                yield from _gather(part, asked, [name, *table.kept], rows_max)
             self.notes.extend(reader.notes)
 
     def _find_text(self, header: pa.Table, verb: str, done: str) -> str:
@@ -185,13 +193,13 @@ class TableInput:
         return _find_columns(header, named or "text")[0]
 
 
-def _encode_images(reader: ImageReader, key: str, cells: Iterable[str]) -> _Asked:
+def _encode_images(reader: ImageReader, encode: _EncodePixels, cells: Iterable[str]) -> _Asked:
     """One at a time, so that memory stays flat."""
-    for read in map(reader.read, cells):
+    for read in map(reader.read_pixels, cells):
         if isinstance(read, Invalid):
             yield RowError(read.code, read.message)
         else:
-            yield encode_row({key: b64encode(read).decode()})
+            yield encode(read)
 
 
 def _beside_shards(reader: ImageReader, paths: list[str], folders: Iterator[Path]) -> Iterator[str]:
@@ -216,9 +224,9 @@ def _find_columns(header: pa.Table, *names: str) -> list[str]:
     return [columns.spelling(name) or name for name in names]
 
 
-def _gather(part: pa.Table, asked: _Asked, kept: list[str]) -> Questions:
+def _gather(part: pa.Table, asked: _Asked, kept: list[str], rows_max: int) -> Questions:
     rows = zip(_mark_broken(part, asked), *_kept_columns(part, kept), strict=True)
-    return gather_rows((question, tuple(cells)) for question, *cells in rows)
+    return gather_rows(((question, tuple(cells)) for question, *cells in rows), rows_max)
 
 
 def _mark_broken(part: pa.Table, asked: _Asked) -> _Asked:

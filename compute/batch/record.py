@@ -40,6 +40,8 @@ class ReadingOptions:
     threshold: OptionText | None = None
     """Both as in `TrainedModel.with_decision`."""
     escapes_formulas: bool = True
+    columns: Annotated[OptionTexts, Since(5)] = ()
+    """For the inputs of an ONNX model that no column is named after, in their order."""
 
 
 @dataclass(frozen=True, slots=True)

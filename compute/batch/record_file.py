@@ -76,6 +76,8 @@ def open_recorded(record: JobRecord, name: str | Path | None = None) -> RowTask:
         raise Invalid("job_record_unfit", fault.message) from None
     name = name or _find_model(record)
     model = open_model(str(name), ModelUse(find_task(engine.task).skill, recorded=spec))
+    if model.format != engine.format:
+        model = model.brought() or model
     model = replace(model, version=engine.format_version)
     task = make_task(engine.task, engine.task_version, model)
     if task.spec != spec:

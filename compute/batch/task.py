@@ -13,12 +13,13 @@ from pathlib import Path
 from typing import Any, BinaryIO, ClassVar, Final, Self
 
 import numpy as np
+import pyarrow as pa
 from numpy.typing import NDArray
 
 from compute.answers.api import OpenedModel, load_weights, require_skill, skills_of
 from compute.answers.skills import Json, ReadQuestion, parse_object
 from compute.batch.blocks import Questions
-from compute.batch.columns import ResultColumns
+from compute.batch.columns import ResultColumns, is_result
 from compute.batch.entries import rebuild_row
 from compute.batch.parts import EvenResults, RowResult
 from compute.batch.reading import TableInput
@@ -33,6 +34,7 @@ from compute.models.overtime import check_overtime
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.reader import ANY_PURPOSE
 from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, ModelQuestion
+from p2p_aios.types.brought import count_brought_mib
 from p2p_aios.types.engines import EngineId, EngineSpec
 
 ROW_WORK_PER_S: Final = 20 * 10**9
@@ -131,6 +133,19 @@ class RowTask(ABC):
         """
         return self
 
+    def fitted_to(self, _path: Path, options: ReadingOptions, /) -> Self:
+        """Give its model the settings that follow from this input, always the same ones.
+
+        Raises Invalid if the model cannot take it.
+        """
+        if options.columns:
+            raise Invalid("table_option_wrong", "--columns is only for ONNX models")
+        return self
+
+    def find_columns(self, _header: pa.Table, _options: ReadingOptions, /) -> list[str]:
+        """List the columns that it reads of a table in memory, if it chooses them by itself."""
+        return []
+
     def complete_options(self, _path: Path, options: ReadingOptions, /) -> ReadingOptions:
         """Add the options that follow from the input. Raises Invalid."""
         return options
@@ -158,7 +173,8 @@ class RowTask(ABC):
     def spec(self) -> EngineSpec:
         model = self.model
         engine = EngineId(f"{self.name}/{model.format}", self.version, model.version)
-        return EngineSpec(engine, model.settings, model.cids, model.base)
+        mib = count_brought_mib(model.format, model.blobs)
+        return EngineSpec(engine, model.settings, model.cids, model.base, mib)
 
     @property
     def fallbacks(self) -> list[Self]:
@@ -194,9 +210,10 @@ class RowTask(ABC):
 
 
 class TableTask(RowTask):
-    """A task from table to table, whose results all have one length.
+    """A task from table to table.
 
-    A subclass needs `read`, `calculate` and `columns`.
+    A subclass needs `read`, `calculate` and `columns`. If its results differ in length, it also
+    needs `estimate_result_bytes`.
     """
 
     @abstractmethod
@@ -241,7 +258,7 @@ class TableTask(RowTask):
         return super().find_failed(results)
 
     def is_sound(self, value: bytes) -> bool:
-        return len(value) == self.value_bytes and self._usual_columns.is_sound(value)
+        return is_result(self._usual_columns, value)
 
     def check_options(self, options: ReadingOptions) -> None:
         self._output(options).check()

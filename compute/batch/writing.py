@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from compute.batch.blocks import RowBlock, RowError, other_places
-from compute.batch.columns import ResultColumns
+from compute.batch.columns import ResultColumns, is_result
 from compute.batch.parts import EvenResults, RowResult
 from compute.batch.record import ReadingOptions
 from compute.export.api import kept_cells
@@ -34,6 +34,9 @@ _MESSAGES: Final = {
     "question_malformed": "the model cannot take this text or these arguments",
     "schema_unsupported": "its schema is too costly to follow; simplify it",
     "cell_unfit": "a cell is not the number or date that its column needs",
+    "graph_failed": "the model's graph cannot calculate it; is a category or an index unknown?",
+    "row_too_costly": "it needs more than the rows that were metered; run it in a file of its own",
+    "prediction_undefined": "the model gives NaN or no class for it; is a cell empty?",
 }
 AnsweredBlocks = Iterable[tuple[RowBlock, Sequence[RowResult]]]
 """Each block with the results of its questions."""
@@ -122,8 +125,7 @@ class TableOutput:
             return results.values, errors, []
         values, cut = [], []
         for place, result in zip(block.places.tolist(), results, strict=True):
-            is_sound = len(result.value) == columns.value_bytes and columns.is_sound(result.value)
-            if error := find_error(result, is_sound):
+            if error := find_error(result, is_result(columns, result.value)):
                 errors[place] = error
             else:
                 values.append(result.value)

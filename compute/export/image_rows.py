@@ -11,8 +11,9 @@ from typing import Any, Final
 
 import pyarrow as pa
 
+from compute.exact.pixels import Pixels
 from compute.features.api import ImageInputs, TableColumns
-from compute.features.document import ImageFeature
+from compute.features.document import ImageFeature, width_of
 from compute.images.decoding import read_image
 from compute.images.folders import (
     find_file,
@@ -22,6 +23,7 @@ from compute.images.folders import (
     readable,
 )
 from compute.images.formats import ReaderVersion, installed_version
+from compute.images.shaping import ImageShaping
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import MANIFEST
 from p2p_aios.tables.names import listed
@@ -29,11 +31,12 @@ from p2p_aios.tables.names import listed
 FILE_COLUMN: Final = "file"
 LOOKED_AT_MAX: Final = 100
 """Cells of each column, to find the one with the paths."""
+ImageUse = ImageFeature | ImageShaping
 
 
 @dataclass(slots=True)
 class ImageReader:
-    feature: ImageFeature
+    feature: ImageUse
     folder: Path
     """Where relative paths begin."""
     version: ReaderVersion | None = None
@@ -41,14 +44,21 @@ class ImageReader:
 
     def read(self, cell: object) -> bytes | Invalid:
         """The resized pixels, or why there are none. Bytes are taken for such pixels already."""
-        side, window = self.feature.side, self.feature.window
-        if isinstance(cell, bytes) and len(cell) == 3 * side * side:
+        use = self.feature
+        if isinstance(cell, bytes) and isinstance(use, ImageFeature) and len(cell) == width_of(use):
             return cell
+        pixels = self.read_pixels(cell)
+        return pixels if isinstance(pixels, Invalid) else pixels.tobytes()
+
+    def read_pixels(self, cell: object) -> Pixels | Invalid:
+        """The resized pixels of the file that a cell names, or why there are none."""
         if not isinstance(cell, str) or not cell.strip():
             return Invalid("image_damaged", "the row names no file")
         try:
             file = find_file(self.folder, cell)
-            return read_image(file, side, window, self._clip, self.version).tobytes()
+            if isinstance(use := self.feature, ImageShaping):
+                return use.apply(read_image(file, None, version=self.version))
+            return read_image(file, use.side, use.window, self._clip, self.version)
         except Invalid as fault:
             return fault.again()
 
@@ -97,7 +107,7 @@ class ImageRows:
 
 
 def named_images(
-    feature: ImageFeature, rows: object, version: ReaderVersion | None = None
+    feature: ImageUse, rows: object, version: ReaderVersion | None = None
 ) -> ImageRows | None:
     """None if it is a table, or the path of one. Raises Invalid(`image_folder_unfit`)."""
     folder, labels, strays = Path(), None, tuple[str, ...]()
@@ -129,7 +139,7 @@ def table_images(feature: ImageFeature, table: pa.Table, folder: Path) -> ImageR
     return ImageRows(ImageReader(feature, folder), column.to_pylist(), table)
 
 
-def find_paths(feature: ImageFeature, table: pa.Table, version: ReaderVersion | None = None) -> str:
+def find_paths(feature: ImageUse, table: pa.Table, version: ReaderVersion | None = None) -> str:
     """The column that the model names, or else the only one that has names of images.
 
     Raises Invalid(`column_missing`).

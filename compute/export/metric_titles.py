@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from p2p_aios.types.model import ModelSpec, count_classes
 
 if TYPE_CHECKING:
-    from compute.features.document import FeaturesDocument
+    from compute.features.document import DecisionRule, FeaturesDocument
 
 _TITLES: Final = {"auc": "AUC", "rmse": "RMSE", "r2": "R²", "hit_rate_5": "hit rate in the top 5"}
 _SUCCESSORS: Final = {"accuracy": "decided_accuracy", "f1": "positive_f1"}
@@ -23,13 +23,22 @@ def metric_titles(
 
     model: its features, or its shape if they are not at hand.
     """
+    if model is None or isinstance(model, ModelSpec):
+        return title_metrics(names, count_classes(model) if model else 0)
+    return title_metrics(names, getattr(model.label, "classes", ()), model.decision)
+
+
+def title_metrics(
+    names: Collection[str], classes: tuple[str, ...] | int, rule: "DecisionRule | None" = None
+) -> dict[str, str]:
+    """Make the titles of `metric_titles` from the names of the classes, or their number."""
     second, positive, threshold, count = "the second class", "the positive class", None, 0
-    if isinstance(model, ModelSpec):
-        count = count_classes(model)
-    elif model is not None and (classes := getattr(model.label, "classes", ())):
+    if isinstance(classes, int):
+        count = classes
+    elif classes:
         count, second = len(classes), f"'{classes[1]}'"
-        if model.decision is not None:
-            positive, threshold = f"'{model.decision.positive}'", model.decision.threshold
+        if rule is not None:
+            positive, threshold = f"'{rule.positive}'", rule.threshold
     titles = _TITLES | {
         "f1": {0: "F1", 2: f"F1 of {second}"}.get(count, "macro F1"),
         "decided_accuracy": f"accuracy (threshold {threshold or 'applied'})",

@@ -75,12 +75,12 @@ _UPRIGHT: Final = {2: (0, 1), 3: (2, 0), 4: (2, 1), 5: (3, 1), 6: (3, 0), 7: (1,
 
 def read_image(
     source: Path | bytes,
-    side: int,
+    side: int | None,
     window: tuple[int, int] | None = None,
     on_clipped: Callable[[], None] = lambda: None,
     version: ReaderVersion | None = None,
 ) -> Pixels:
-    """The whole image, resized: (side, side, 3).
+    """The whole image, resized: (side, side, 3). Without a side, it keeps its size.
 
     window: the values that become black and white, if the image has more than 8 bits.
     on_clipped: is called if the image has values outside the window.
@@ -136,7 +136,7 @@ def _check_file(start: bytes, size: int, version: ReaderVersion) -> str:
     return form
 
 
-def _decode(form: str, data: bytes, side: int, window: ValueWindow) -> Pixels:
+def _decode(form: str, data: bytes, side: int | None, window: ValueWindow) -> Pixels:
     if form == "TIFF":
         return _decode_tiff(TiffLayout(data), side, window)
     if form == "PPM" and (header := _open(form, data)).mode != "1":
@@ -148,7 +148,7 @@ def _decode(form: str, data: bytes, side: int, window: ValueWindow) -> Pixels:
     return _decode_by_pillow(form, data, side, window)
 
 
-def _decode_tiff(layout: TiffLayout, side: int, window: ValueWindow) -> Pixels:
+def _decode_tiff(layout: TiffLayout, side: int | None, window: ValueWindow) -> Pixels:
     data, suits_pillow = layout.for_pillow(), False
     if not layout.is_misread:
         with suppress(*_FAULTS):
@@ -164,25 +164,31 @@ def _decode_tiff(layout: TiffLayout, side: int, window: ValueWindow) -> Pixels:
         raise unsupported_image("TIFF with this compression") from None
 
 
-def _decode_by_pillow(form: str, data: bytes, side: int, window: ValueWindow) -> Pixels:
+def _decode_by_pillow(form: str, data: bytes, side: int | None, window: ValueWindow) -> Pixels:
     image, deep = _open(form, data), None
     if is_deep(image):
         deep = DeepImage(partial(_open, form, data), window)
         image = deep.image
-    if form == "JPEG":
+    if form == "JPEG" and side:
         image.draft(None, (DRAFT_FACTOR * side, DRAFT_FACTOR * side))
     image.load()
     crop, (width, height) = (deep or image).crop, image.size
-    pixels = resize(lambda a, b: _on_white(crop((a, 0, b, height))), height, width, side)
+    pixels = _resize(lambda a, b: _on_white(crop((a, 0, b, height))), height, width, side)
     with suppress(*_FAULTS):  # Viewers, too, show an image whose EXIF is damaged.
         return _put_upright(pixels, image.getexif()[ExifTags.Base.Orientation])
     return _put_upright(pixels, 1)
 
 
-def _resize_samples(image: SampleImage, side: int, window: ValueWindow) -> Pixels:
+def _resize_samples(image: SampleImage, side: int | None, window: ValueWindow) -> Pixels:
     height, width = image.bands[0].shape
-    pixels = resize(lambda a, b: _on_white(image.crop(a, b, window)), height, width, side)
+    pixels = _resize(lambda a, b: _on_white(image.crop(a, b, window)), height, width, side)
     return _put_upright(pixels, image.orientation)
+
+
+def _resize(
+    columns: Callable[[int, int], Pixels], height: int, width: int, side: int | None
+) -> Pixels:
+    return resize(columns, height, width, side) if side else columns(0, width)
 
 
 def _open(form: str, data: bytes) -> ImageFile:

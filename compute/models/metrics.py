@@ -18,7 +18,7 @@ import numpy.typing as npt
 
 from compute.exact import arithmetic as exact
 from compute.exact.products import inner_products
-from compute.exact.quantize import ONE, Int32s, Int64s, saturate
+from compute.exact.quantize import ONE, Float64s, Int32s, Int64s, saturate
 from compute.exact.shard import Shard
 from compute.exact.top_items import TOP, count_hits
 from compute.models.decision import PositiveClass, choose_classes
@@ -110,6 +110,19 @@ def measure_outputs(
     if classes <= AUC_CLASSES_MAX:
         figures["auc"] = _auc(np.stack([log_odds(outputs, k) for k in range(classes)], 1), labels)
     return _rounded(figures)
+
+
+def measure_classes(
+    decided: Int64s, scores: Float64s, labels: Int64s, classes: int, positive: PositiveClass | None
+) -> tuple[Metric, ...]:
+    """Find the metrics of any classifier's decisions. scores: (rows, classes), or no columns."""
+    figures: dict[str, int | None] = {}
+    if positive is None or positive.threshold is None:
+        figures["accuracy"] = _FINE_ONE * int((decided == labels).sum()) // len(labels)
+    if scores.size:
+        ranks = np.unique(scores, return_inverse=True)[1].reshape(scores.shape)
+        figures["auc"] = _auc(ranks.astype(np.int32), labels)
+    return _rounded(figures) + score_decisions(decided, labels, classes, positive)
 
 
 def score_recommender(

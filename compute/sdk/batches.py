@@ -121,12 +121,13 @@ def open_batch(
             raise name_taken(out)
         opening = open_sources(sources, out, on_progress, lambda: bool(open_task().model.image))
         file, own = stack.enter_context(opening), open_task()
+        refuse_overwriting(Path(out), *own.model.files)
         if file.is_dir() and not (own.model.image or has_shards(file)):
             raise Invalid(
                 "pretrained_misfit", f"{sources[0]} has images, and this model takes none"
             )
         with counting_passes("checking the input", on_progress):
-            own = choose_rules(own, journal, file, given)
+            own = choose_rules(own, journal, file, given).fitted_to(file, given)
             options = own.complete_options(file, given)
         check_output(out, own, options)
         record = JobRecord(

@@ -209,6 +209,7 @@ def _require_files(inputs: Sequence[str], output: str | Path) -> None:
 def _list_assumed(options: ReadingOptions) -> tuple[str, ...]:
     texts = tuple(name for name in options.table.text if name != options.text)
     own = {"text": texts, "positive": options.positive, "threshold": options.threshold}
+    own["columns"] = options.columns or None
     usual, given = asdict(DEFAULT_OPTIONS), (asdict(options.table) | own).items()
     return tuple(f"{name}={value!r}" for name, value in given if value != usual.get(name))
 

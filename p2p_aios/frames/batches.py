@@ -58,6 +58,7 @@ class BatchRequest:
     wishes: JobWishes
     positive: Any = None
     threshold: float | None = None
+    columns: Any = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,6 +133,7 @@ def _read_options(request: BatchRequest) -> tuple[str, ReadingOptions]:
         table=request.wishes.reading,
         positive=None if positive is None else str(positive),
         threshold=None if threshold is None else str(threshold),
+        columns=name_columns(request.columns),
     )
 
 
@@ -142,6 +144,7 @@ def _open_source(
     spec, suffix = task.spec, task.suffixes[0]
     base = schema.encode(spec.base) if spec.base else b""
     job = buyer, task.name.encode(), base, spec.settings, *spec.blobs, schema.encode(options.table)
+    job = *job, *map(str.encode, options.columns)
     are_images = task.model.image is not None and isinstance(request.rows, list | tuple)
     if not are_images and (files := [*map(full_name, list_files(request.rows))]):
         out = name_folder(*job, *map(os.fsencode, (options.text, *files))) / f"output{suffix}"

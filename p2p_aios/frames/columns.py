@@ -7,9 +7,9 @@ from pathlib import Path
 import pyarrow as pa
 
 from compute.batch.api import ReadingOptions, RowTask
-from compute.export.image_rows import LOOKED_AT_MAX, find_paths
+from compute.export.image_rows import LOOKED_AT_MAX, ImageUse, find_paths
 from compute.features.api import TableColumns
-from compute.features.document import FeaturesDocument, ImageFeature
+from compute.features.document import FeaturesDocument
 from compute.images.folders import find_file
 from p2p_aios.errors import Invalid
 from p2p_aios.frames.copies import ModelRows
@@ -52,15 +52,23 @@ def read_inputs(table: GivenTable, task: RowTask, options: ReadingOptions) -> Mo
 def read_features(table: GivenTable, task: RowTask, options: ReadingOptions) -> ModelRows:
     """Read what a model predicts from: the columns of its training, or else as `read_inputs`."""
     trained = getattr(task.model, "trained", None)
+    if task.model.image is None and (names := task.find_columns(_number(table), options)):
+        places = find_places(table, names)
+        if len(places) == 1:  # The copy is read without `text`.
+            return read_columns(table, places, names)
+        return _read_needed(table, {*places})
     if trained is None or task.model.image is not None:
         return read_inputs(table, task, options)
     document: FeaturesDocument = trained.features
     if len(document.features) == 1 and (options.text or table.names == ["text"]):
         return read_columns(table, [find_text(table, options.text)], [document.features[0].name])
     uses = TableColumns(_number(table), document).of_features(document)
-    needed, names = {column[0].as_py() for use in uses for _, column in use}, table.names
-    # Other texts can tell the reader how numbers and dates are written.
-    places = set(needed)
+    return _read_needed(table, {column[0].as_py() for use in uses for _, column in use})
+
+
+def _read_needed(table: GivenTable, needed: set[int]) -> ModelRows:
+    """Other texts are copied too: they can tell the reader how numbers and dates are written."""
+    places, names = set(needed), table.names
     for place, cells in enumerate(next(iter(table.blocks()))):
         with suppress(Invalid):
             if place not in needed and names.count(names[place]) == 1:
@@ -88,7 +96,7 @@ def read_pairs(
     return ModelRows(blocks, names)
 
 
-def _read_images(table: GivenTable, image: ImageFeature, named: str) -> ModelRows:
+def _read_images(table: GivenTable, image: ImageUse, named: str) -> ModelRows:
     """Paths become absolute, because the copy lies in another folder."""
     if not named:
         first = [as_column(cells)[:LOOKED_AT_MAX] for cells in next(iter(table.blocks()))]

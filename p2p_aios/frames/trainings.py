@@ -95,7 +95,7 @@ def locate_model(model: Any, positive: Any, threshold: float | None) -> tuple[st
         return os.path.expanduser(model), positive, threshold
     folder = getattr(getattr(model, "result", model), "folder", None)  # A study's has a result.
     if folder is None or not isinstance(model, TrainedModel):
-        why = "`model` must be a folder, a GGUF file, OWNER/NAME, or what `jobs.train` returns"
+        why = "`model` must be a folder, a GGUF or ONNX file, OWNER/NAME, or from `jobs.train`"
         raise Invalid("unknown_model", f"{why}; `study.train` needs `out` for this")
     saved = load_model(folder)
     ours, theirs = ((own.features.features, own.features.label) for own in (model, saved))

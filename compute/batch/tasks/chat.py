@@ -196,8 +196,7 @@ class ChatTask(RowTask):
     def write(
         self, file: BinaryIO, _suffix: str, _options: ReadingOptions, blocks: AnsweredBlocks
     ) -> WrittenOutput:
-        written, base = WrittenOutput(), self.model.base
-        title = base.title if base else self.model.format
+        written, title = WrittenOutput(), self.model.output_name
         for row, result in _pair_rows(blocks):
             id = sha256(b"%d %s" % (row.number, row.question or b"")).hexdigest()[:32]
             response = None if result.error else write_response(result.value, id, title)

@@ -14,7 +14,7 @@ from compute.exact.parameters import write_parameters
 from compute.export.api import TrainedModel, load_model
 from compute.export.manifest import is_model_folder, read_manifest
 from compute.features.api import encode_features, inputs_of
-from compute.features.document import image_of
+from compute.features.document import ImageFeature, image_of
 from compute.formats.trained.cells import features_for_workers
 from compute.models.recipe import ARITHMETIC_LEARNING, arithmetic_in
 from p2p_aios.codec import schema
@@ -35,6 +35,7 @@ _Settings = tuple[ModelSpec, EmbeddingRule | None]
 @dataclass(frozen=True, kw_only=True, eq=False)
 class TrainedFolder(OpenedModel):
     trained: TrainedModel = field(repr=False)
+    image: ImageFeature | None = None
 
     @classmethod
     def recognizes(cls, name: str) -> bool:

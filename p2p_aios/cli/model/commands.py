@@ -4,6 +4,7 @@ Numpy and Arrow are imported where they are used, because `aios model --help` lo
 """
 
 from contextlib import nullcontext
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -11,10 +12,13 @@ import typer
 
 from p2p_aios.cli.fairness.measuring import fairness
 from p2p_aios.cli.model.adapt import adapt
+from p2p_aios.cli.model.foreign import ONLY_TRAINED, is_onnx, predict_here, read_options, score_here
 from p2p_aios.cli.model.options import (
     ON_CHAIN,
+    AppliedModelArgument,
     BeforeOption,
     FolderOption,
+    InputColumnsOption,
     LastOption,
     ModelArgument,
     ModelFlags,
@@ -22,7 +26,7 @@ from p2p_aios.cli.model.options import (
     ModelThresholdOption,
     ReplaceOption,
 )
-from p2p_aios.cli.model.pretrained import ONLY_TRAINED, chat, classify, is_pretrained, pull
+from p2p_aios.cli.model.pretrained import chat, is_pretrained, pull
 from p2p_aios.cli.model.recommending import recommend
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.files import open_output
@@ -185,7 +189,7 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
 @app.command()
 @spread
 def predict(
-    model: ModelArgument,
+    model: AppliedModelArgument,
     file: Annotated[
         Path,
         typer.Argument(
@@ -208,6 +212,7 @@ def predict(
     escape_formulas: FormulasOption = True,
     positive: ModelPositiveOption = None,
     threshold: ModelThresholdOption = None,
+    columns: InputColumnsOption = None,
 ) -> None:
     """Predict the label of each row of a table, with the probability of each class, if any.
 
@@ -218,6 +223,7 @@ def predict(
     \b
     aios model predict model new.csv -o predictions.csv
     aios model predict income new.xlsx --keep id
+    aios model predict model.onnx claims.csv -o predictions.csv
     aios model predict leaves photos/ -o predictions.csv
     """
     from compute.sdk.predicting import FileRun, check_output
@@ -228,10 +234,13 @@ def predict(
         check_output(out, file, Path(model), flags.features)
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
-    if is_pretrained(model):
-        if last or flags.features or flags.modules or positive or threshold is not None:
+    if (is_graph := is_onnx(model, flags, last, columns)) or is_pretrained(model):
+        decides = positive or threshold is not None
+        if not is_graph and (last or flags.features or flags.modules or decides):
             raise typer.BadParameter(ONLY_TRAINED)
-        classify(model, file, out, reading.options(), kept or (), escape_formulas)
+        options = read_options(reading, columns, positive, threshold)
+        options = replace(options, keep=tuple(kept or ()), escapes_formulas=escape_formulas)
+        predict_here(model, file, out, options)
         return
     trained = flags.load(model, last=last).with_decision(positive, threshold)
     # A bar would mix with predictions on the terminal.
@@ -246,7 +255,7 @@ def predict(
 @app.command()
 @spread
 def score(
-    model: ModelArgument,
+    model: AppliedModelArgument,
     file: Annotated[
         Path,
         typer.Argument(metavar="TABLE", help="Rows with their labels, chats, or users and items."),
@@ -256,6 +265,10 @@ def score(
     last: LastOption = False,
     positive: ModelPositiveOption = None,
     threshold: ModelThresholdOption = None,
+    columns: InputColumnsOption = None,
+    label: Annotated[
+        str | None, typer.Option(metavar="COLUMN", help="For ONNX: the column of the true values.")
+    ] = None,
 ) -> None:
     """Score a model on all rows of a table, as validators do.
 
@@ -265,10 +278,14 @@ def score(
 
     \b
     aios model score intents test.csv
+    aios model score model.onnx test.csv --label fraud
     aios model score model test.csv --positive died --threshold 0.05
     """
     from compute.sdk.predicting import FileRun
 
+    if is_onnx(model, flags, last, columns, label):
+        score_here(model, file, read_options(reading, columns, positive, threshold), label or "")
+        return
     trained = flags.load(model, last=last).with_decision(positive, threshold)
     bars = open_progress("scoring"), open_row_progress("images")
     scored = FileRun(trained, file, reading.options(), warn, *bars).score()

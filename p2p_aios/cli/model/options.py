@@ -1,5 +1,6 @@
 """How a command names a model, and gets it."""
 
+import csv
 import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -25,6 +26,9 @@ ON_CHAIN: Final = (
     "a name (income, income@2, OWNER/income, dao/income), a number, or the id of a task."
 )
 ModelArgument = Annotated[str, typer.Argument(metavar="MODEL", help=f"A model folder, {ON_CHAIN}")]
+AppliedModelArgument = Annotated[
+    str, typer.Argument(metavar="MODEL", help=f"A model folder, an ONNX file, {ON_CHAIN}")
+]
 BeforeOption = Annotated[
     int | None,
     typer.Option(min=1, max=2**64 - 1, help="Start below this number, for the next page."),
@@ -49,6 +53,28 @@ ModelThresholdOption = Annotated[
         help="Predict the positive class from this probability on. Default: as the model does.",
     ),
 ]
+InputColumnsOption = Annotated[
+    str | None,
+    typer.Option(
+        "--columns",
+        metavar="A,B,…",
+        help="For ONNX: the columns of a wide input, in the order of the training.",
+    ),
+]
+
+
+def split_columns(text: str | None) -> tuple[str, ...]:
+    """Read `--columns` as CSV, so that a name in quotes may have a comma."""
+    rows = csv.reader((text or "").splitlines(), skipinitialspace=True)
+    return tuple(name.strip() for row in rows for name in row)
+
+
+def refuse_unexported(model: str) -> None:
+    """Say how to export a pickle or the like. Raises Invalid(`model_not_exported`)."""
+    if os.path.isfile(model):
+        from compute.answers.api import check_model_file
+
+        check_model_file(model)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +117,7 @@ class ModelFlags:
         from compute.features.api import read_features
         from compute.sdk.naming import find_source
 
+        refuse_unexported(model)
         features = None if self.features is None else read_features(self.features)
 
         async def run(client: "Client") -> T:

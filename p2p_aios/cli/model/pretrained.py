@@ -1,27 +1,23 @@
-"""`aios model pull`, `aios model chat`, and `aios model predict` with a pretrained classifier."""
+"""`aios model pull` and `aios model chat`."""
 
 import os
-import shutil
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from p2p_aios.cli.agent.options import is_pretrained_name
-from p2p_aios.cli.model.options import ModelFlags
+from p2p_aios.cli.model.options import ModelFlags, refuse_unexported
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
-from p2p_aios.cli.shell.files import open_output
-from p2p_aios.cli.shell.progress import open_row_progress, open_steps
+from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say, say_piece, warn
-from p2p_aios.tables.options import TableOptions
 
 if TYPE_CHECKING:
     from compute.sdk.pretrained import ChatAnswer
@@ -35,9 +31,6 @@ PretrainedArgument = Annotated[
     ),
 ]
 LINE_BYTES_MAX: Final = 1 << 20
-ONLY_TRAINED: Final = (
-    "a pretrained model takes no --last, --features, --allow-module, --positive or --threshold"
-)
 
 
 def pull(model: PretrainedArgument) -> None:
@@ -53,6 +46,7 @@ def pull(model: PretrainedArgument) -> None:
     """
     from compute.sdk.pretrained import describe_pretrained, open_pretrained
 
+    refuse_unexported(model)
     with open_steps() as show:
         pretrained = open_pretrained(model, renew=True, on_progress=show)
     fields = describe_pretrained(pretrained, warn)
@@ -109,6 +103,7 @@ def chat(
         raise typer.BadParameter("the message is empty")
     if not temperature and (seed or top_p < 1):
         warn("--seed and --top-p have no effect without a --temperature")
+    refuse_unexported(model)
     tuned = ModelFlags().load(model) if _is_trained(model) else None
     with open_steps() as show:
         opened = tuned or open_pretrained(model, on_progress=show, check=check_chats)
@@ -141,34 +136,6 @@ def is_pretrained(model: str) -> bool:
         return is_gguf_name(model)
     # If its first part is a folder, it is a mistyped path.
     return is_pretrained_name(model) and not os.path.isdir(model.partition("/")[0])
-
-
-def classify(
-    model: str,
-    file: Path,
-    out: Path | None,
-    table: TableOptions,
-    kept: Sequence[str],
-    escapes: bool,
-) -> None:
-    """Write the CSV that `aios job run predict --local` does."""
-    from compute.sdk.batches import ReadingOptions, open_batch
-
-    options = ReadingOptions(keep=tuple(kept), table=table, escapes_formulas=escapes)
-    with ExitStack() as stack:
-        output = stack.enter_context(open_output(out))
-        draft = Path(stack.enter_context(TemporaryDirectory()), "predictions.csv")
-        with open_steps() as show:
-            opening = open_batch("predict", file, model, draft, options, on_progress=show)
-            batch = stack.enter_context(opening)
-        with open_row_progress("predicting") as bar:
-            summary = batch.run_here(bar)
-        with draft.open("rb") as predictions:
-            shutil.copyfileobj(predictions, output)
-    for note in batch.notes:
-        warn(note)
-    if out is not None:
-        emit_fields({"file": str(out), "rows": summary.rows})
 
 
 def _is_trained(model: str) -> bool:

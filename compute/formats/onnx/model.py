@@ -1,0 +1,190 @@
+"""A model in an ONNX file.
+
+Its blobs are a `GraphDocument` and the canonical graph, and its settings are `RowTerms`. A model
+that is opened runs in this process, and one that is loaded in the sandbox.
+
+Each command that takes a model asks `recognizes`, so the executor is imported only where it runs.
+"""
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Self
+
+from compute.answers.api import ModelUse, OpenedModel
+from compute.answers.skills import Json, ModelSkill
+from compute.batch.api import FRAME_BYTES
+from compute.exact.graph.form import COST_MAX, Cost, Graph, Tensor
+from compute.formats.onnx.canonical import encode_graph
+from compute.formats.onnx.document import (
+    ROW_BYTES_MAX,
+    GraphDocument,
+    RowTerms,
+    encode_document,
+    read_document,
+    read_terms,
+)
+from compute.formats.onnx.foreign import refuse_foreign
+from compute.formats.onnx.layout import find_layout
+from compute.formats.onnx.questions import answer_questions, read_question
+from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid, require
+from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.engines import EngineSpec
+from p2p_aios.types.pretrained import AllowedBases
+
+if TYPE_CHECKING:
+    from compute.exact.graph.program import Outcome, Program
+    from compute.formats.onnx.companions import Companions
+    from compute.formats.onnx.sandboxed import SandboxedProgram
+
+PART_WORK_MAX: Final = 1 << 41
+"""Rows × their ceiling. It takes one core about two minutes."""
+ROW_WORK_MIN: Final = 2_000_000
+"""A row that runs alone needs a reply of its own from the sandbox."""
+_IN_FOLDER: Final = ("model.onnx", "onnx/model.onnx")
+
+
+@dataclass(frozen=True, kw_only=True, eq=False)
+class OnnxModel(OpenedModel):
+    document: GraphDocument = field(repr=False)
+    terms: RowTerms
+    graph: Graph | None = field(default=None, repr=False)
+    beside: "Companions | None" = field(default=None, repr=False)
+    """Only a model that was opened has these two."""
+
+    @classmethod
+    def recognizes(cls, name: str) -> bool:
+        """It also takes a pickle and the like, so that `open` says how to export it."""
+        path = Path(name)
+        if os.path.isdir(name):
+            return _find_file(path) is not None and not _is_of_transformers(path)
+        try:
+            cls.check_name(name)
+        except Invalid:
+            return True
+        return path.suffix.lower() == ".onnx"
+
+    @classmethod
+    def check_name(cls, name: str) -> None:
+        with suppress(OSError):
+            refuse_foreign(Path(name))
+
+    @classmethod
+    def open(cls, name: str, use: ModelUse) -> Self:
+        """Import it. Raises Invalid(`unknown_model`), and as `import_onnx`, `read_companions`."""
+        from compute.formats.onnx.companions import read_companions
+        from compute.formats.onnx.importing import import_onnx
+
+        if (file := _find_file(Path(name))) is None:
+            raise Invalid("unknown_model", f"there is no file {name}")
+        use.on_progress("reading the model", 0)
+        imported = import_onnx(file)
+        beside = read_companions(file, imported)
+        document = read_document(blob := encode_document(beside.document))
+        model = cls(
+            title=os.path.basename(os.path.abspath(name)),
+            blobs=(blob, *encode_graph(imported.graph)),
+            image=beside.shaping,
+            files=beside.files,
+            label=imported.metadata.get("label", ""),
+            document=document,
+            terms=RowTerms(*COST_MAX, ROW_BYTES_MAX, find_layout(document, ())),
+            graph=imported.graph,
+            beside=beside,
+        )
+        if use.recorded and use.recorded.blobs == model.cids:
+            return model.with_terms(read_terms(use.recorded.settings, document))
+        return model.with_terms(model.terms)
+
+    @classmethod
+    def load(cls, spec: EngineSpec, blobs: tuple[bytes, ...], _: AllowedBases | None, /) -> Self:
+        """Check document and settings. Only the sandbox reads the graph.
+
+        Raises Invalid: `job_inputs`, `graph_malformed`.
+        """
+        if len(blobs) < 2 or spec.base is not None:
+            raise Invalid("job_inputs", "the model needs a document and a graph, and no base")
+        document = read_document(blobs[0])
+        terms = read_terms(spec.settings, document)
+        return cls(blobs=blobs, document=document, terms=terms).with_terms(terms)
+
+    def with_terms(self, terms: RowTerms) -> Self:
+        return replace(
+            self, terms=terms, settings=schema.encode(terms), row_work=max(terms.work, ROW_WORK_MIN)
+        )
+
+    def with_ceiling(self, ceiling: Cost) -> Self:
+        return self.with_terms(replace(self.terms, **ceiling._asdict()))
+
+    @property
+    def companions(self) -> "Companions":
+        return require(self.beside, "only who has opened a model reads files for it")
+
+    @cached_property
+    def program(self) -> "Program | SandboxedProgram":
+        """Raises as `Program` or `SandboxedProgram`."""
+        if self.graph is None:
+            from compute.formats.onnx.sandboxed import SandboxedProgram
+
+            return SandboxedProgram(self.blobs[1:])
+        from compute.exact.graph.known import checked_loops
+        from compute.exact.graph.program import Program
+
+        return Program(self.graph, checked_loops())
+
+    def run(self, feeds: Sequence[Tensor]) -> Iterator["Outcome"]:
+        """Calculate rows under its ceiling, with the same outcomes here and in the sandbox."""
+        from compute.formats.onnx.outcomes import bound_outcomes
+
+        outcomes = self.program.run(feeds, self.terms.ceiling)
+        return outcomes if self.graph is None else bound_outcomes(outcomes)
+
+    def close(self) -> None:
+        """End its sandbox, until it is used again."""
+        if (program := vars(self).pop("program", None)) and self.graph is None:
+            program.close()
+
+    def takes_rows(self, count: int) -> bool:
+        fits = count * (self.terms.result_bytes + FRAME_BYTES) <= PART_BYTES_MAX
+        return fits and 0 < count * self.terms.work <= PART_WORK_MAX
+
+    def list_skills(self) -> list[ModelSkill]:
+        from compute.formats.onnx.skill import OnnxSkill
+
+        return [OnnxSkill(self)]
+
+    def prepare(self, input: Json) -> Json:
+        """Turn `{"text": …}` into tokens, if it has a tokenizer. Raises as `TextTokens.encode`."""
+        tokens = self.beside.tokens if self.beside else None
+        if tokens is None or not isinstance(text := input.get("text"), str):
+            return input
+        pairs = zip(tokens.inputs, tokens.encode([text])[0], strict=True)
+        return {own.name: x[0].tolist() for own, x in pairs}
+
+    def read_input(self, input: Json) -> list[Tensor]:
+        """Check a question. Raises as `read_question`."""
+        return read_question(self.document, input)
+
+    def answer(self, inputs: list[Json]) -> list[Json | Invalid]:
+        """Answer questions. A bad one gets its error."""
+        return answer_questions(self, inputs)
+
+
+def _find_file(path: Path) -> Path | None:
+    return next(filter(os.path.isfile, [path, *(path / name for name in _IN_FOLDER)]), None)
+
+
+def _is_of_transformers(folder: Path) -> bool:
+    """Many folders of Hugging Face have both kinds of weights."""
+    if not any(folder.glob("model.safetensors*")):
+        return False
+    from compute.pretrained.api import FAMILIES, read_settings
+
+    try:
+        return read_settings(folder / "config.json").get("model_type") in FAMILIES
+    except Invalid:
+        return False
