@@ -10,7 +10,6 @@ from compute.models.local_data import LocalData, save_local_data
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import save_keystore
 from p2p_aios.system.children import child_environment
-from p2p_aios.types.pretrained import AllowedBases
 from testnet.data.digits import load_digits_split
 from testnet.ensemble.guests import Guest
 from testnet.ensemble.roster import FORGOTTEN, LYING_WORKER, WORKER
@@ -47,7 +46,7 @@ def make_batch_worker(
     """
     program = (*LYING_WORKER, str(faked)) if faked else WORKER
     url = plan.nodes[number % len(plan.nodes)].url
-    batches = BatchConsent(AllowedBases(plan.batches or ()))
+    batches = BatchConsent(plan.allowed_batches)
     config = SiteConfig(layout.worker(f"batch-{number}"), (url,), batches=batches, **changes)
     return _make_guest(layout, plan, key, config, program)
 

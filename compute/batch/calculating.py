@@ -17,7 +17,8 @@ from compute.engines import find_format, find_task, load_code, require_engine
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.windows import is_large
 from p2p_aios.system.memory import require_memory
-from p2p_aios.types.engines import EngineSpec
+from p2p_aios.types.brought import count_brought_mib
+from p2p_aios.types.engines import EngineSpec, check_opt_in
 from p2p_aios.types.pretrained import AllowedBases
 
 LOADED_MAX: Final = 2
@@ -27,6 +28,7 @@ _LARGE_TURN: Final = threading.Lock()
 """A row of a large model takes minutes, for which no other audit can wait."""
 _WITH_WEIGHTS: Final = WeakSet[RowTask]()
 _LARGE_WITH_WEIGHTS: Final = WeakSet[RowTask]()
+_LESS_MEMORY: Final = "stop other programs, or use a smaller model"
 _DEFECTS: Final = (
     ArithmeticError,
     AssertionError,
@@ -67,9 +69,14 @@ def open_engine(
 ) -> RowTask:
     """Open the engine of a part. It may download a base, but does not load its weights.
 
-    blobs: those of `spec.blobs`. Raises as `require_engine` and `load_spec`.
+    blobs: those of `spec.blobs`. Raises Invalid(`job_inputs`) for a false size, and as
+    `require_engine`, `check_opt_in` and `load_spec`.
     """
     require_engine(spec.engine)
+    if allowed is not None:
+        check_opt_in(spec, allowed)
+        if spec.brought_mib != count_brought_mib(spec.engine.format, blobs):
+            raise Invalid("job_inputs", "the model has another size than its order says")
     with _naming_defects(spec):
         model = load_spec(spec, blobs, allowed)
         return make_task(spec.engine.task, spec.engine.task_version, model)
@@ -96,6 +103,8 @@ def answer_rows(
         if is_large(spec.base):
             _load_alone(task)
         elif task not in _WITH_WEIGHTS:
+            if spec.brought_mib:  # Loading copies its blobs, and unpacks them.
+                require_memory(2 * spec.brought_mib << 20, "the model", _LESS_MEMORY)
             task.load()
             _WITH_WEIGHTS.add(task)
         return one_for_each(rows, task.answer(rows))
@@ -106,7 +115,7 @@ def _load_alone(task: RowTask) -> None:
         return
     while _LARGE_WITH_WEIGHTS:
         _LARGE_WITH_WEIGHTS.pop().unload()
-    require_memory(task.base_bytes, task.title, "stop other programs, or use a smaller model")
+    require_memory(task.base_bytes, task.title, _LESS_MEMORY)
     task.load()
     _LARGE_WITH_WEIGHTS.add(task)
 

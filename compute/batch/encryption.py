@@ -8,6 +8,7 @@ groups hides their lengths. The same keys and texts always give the same bytes, 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import Annotated, Final
 
 from compute.batch.parts import (
@@ -37,6 +38,7 @@ from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
 from p2p_aios.types.engines import EnginePart, EngineSpec
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.trainings import is_training_part
+from p2p_aios.units import Cid
 
 PADDED_TO: Final = 1024
 _END: Final = b"\x80"
@@ -211,21 +213,34 @@ def _open_contents(part: EnginePart, outer: LayerKey, blob: bytes) -> PartConten
         raise part_locked("it has another number of rows than its order says")
     if (contents.spec.engine, contents.spec.base) != (part.spec.engine, part.spec.base):
         raise part_locked("it is for another engine or base than its order says")
+    if contents.spec.brought_mib != part.spec.brought_mib:
+        raise part_locked("its model has another size than its order says")
     return contents
 
 
 def _with_model(
     part: EnginePart, contents: PartContents, rows: Sequence[bytes], encrypted: Sequence[bytes]
 ) -> OpenedPart:
-    cids = contents.spec.blobs
+    decrypt_model = _decrypt_brought if part.spec.brought_mib else _decrypt_model
+    blobs = decrypt_model(contents.model_key, contents.spec.blobs, tuple(encrypted))
+    return OpenedPart(replace(part, spec=contents.spec, rows=len(rows), envelope=None), rows, blobs)
+
+
+def _decrypt_model(
+    key: bytes, cids: Sequence[Cid], encrypted: Sequence[bytes]
+) -> tuple[bytes, ...]:
     if len(cids) != len(encrypted) or not all(map(is_cid, cids)):
         raise part_locked("its model has other blobs than its order")
     with _opening("weights"):
         pairs = zip(cids, encrypted, strict=True)
-        blobs = tuple(_unpad(decrypt(blob_key(contents.model_key, cid), it)) for cid, it in pairs)
+        blobs = tuple(_unpad(decrypt(blob_key(key, cid), it)) for cid, it in pairs)
     if not all(map(matches, cids, blobs)):
         raise part_locked("its model does not match its hashes")
-    return OpenedPart(replace(part, spec=contents.spec, rows=len(rows), envelope=None), rows, blobs)
+    return blobs
+
+
+_decrypt_brought: Final = lru_cache(1)(_decrypt_model)
+"""Decrypting a large model for each part would take as long as its rows."""
 
 
 def _open_output(part: EnginePart, outer: LayerKey, blob: bytes) -> Sequence[bytes]:

@@ -7,11 +7,15 @@ from typing import Any, Final
 
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.engines import brought_inputs_max
 from p2p_aios.types.gateway import Answered, Done, SentBlob
 from p2p_aios.units import Cid
 
 BLOBS_BYTES_MAX: Final = 512 << 20
 """Most blob bytes kept for calls; the least used go first."""
+AWAITED_BYTES_MAX: Final = brought_inputs_max() + PART_BYTES_MAX
+"""Further room for the last call that has missed a blob, which may need more than all others."""
 
 
 class HeldBlobs:
@@ -21,6 +25,7 @@ class HeldBlobs:
         """carry: makes of the bytes of a blob what calls are given. It may block."""
         self._carry = carry
         self._blobs: OrderedDict[Cid, tuple[Any, int]] = OrderedDict()
+        self._awaited: Sequence[Cid] = ()
 
     async def store(self, blobs: Sequence[SentBlob]) -> Answered[Done]:
         """Raises Invalid(`blob_mismatch`)."""
@@ -28,22 +33,28 @@ class HeldBlobs:
         held = await asyncio.to_thread(lambda: [self._hold(blob) for blob in fresh])
         for blob, value in zip(fresh, held, strict=True):
             self._blobs[blob.cid] = (value, len(blob.data))
-        kept = sum(size for _, size in self._blobs.values())
-        while kept > BLOBS_BYTES_MAX and len(self._blobs) > 1:
-            _, (_, size) = self._blobs.popitem(last=False)
-            kept -= size
+        self._trim([cid for cid in self._blobs if cid in self._awaited], AWAITED_BYTES_MAX)
+        self._trim([cid for cid in self._blobs if cid not in self._awaited], BLOBS_BYTES_MAX)
         return Answered(Done())
 
     def find(self, cids: Sequence[Cid]) -> list[Any]:
         """Raises Unavailable(`blob_missing`)."""
         missing = [cid for cid in cids if cid not in self._blobs]
         if missing:
+            self._awaited = cids
             raise Unavailable(
                 "blob_missing", f"store {format_cid(missing[0])} again, then ask", Trait.AGAIN
             )
         for cid in cids:
             self._blobs.move_to_end(cid)
         return [self._blobs[cid][0] for cid in cids]
+
+    def _trim(self, cids: Sequence[Cid], bytes_max: int) -> None:
+        kept = sum(self._blobs[cid][1] for cid in cids)
+        for cid in cids[:-1]:
+            if kept <= bytes_max:
+                return
+            kept -= self._blobs.pop(cid)[1]
 
     def _hold(self, blob: SentBlob) -> Any:
         if not matches(blob.cid, blob.data):

@@ -16,6 +16,7 @@ from compute.contributor.requests import AgentHandler
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
+from p2p_aios.types.engines import brought_inputs_max
 from p2p_aios.types.gateway import (
     AgentAnswer,
     AgentCall,
@@ -31,7 +32,7 @@ CALLS_MAX: Final = 16
 """Number of connections at the same time. Others wait in the queue of the kernel."""
 CALL_SECONDS_MAX: Final = 300.0
 """A connection is closed after this time. Longer work goes on, and the node asks for it again."""
-CALL_BYTES_MAX: Final = 512 << 20
+CALL_BYTES_MAX: Final = brought_inputs_max()
 """Largest total size of the blobs in one call."""
 _RECEIVE_BYTES: Final = 1 << 18
 

@@ -117,7 +117,11 @@ class AssignedJobs:
     def _run(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         job = without_terms(asked)
         if (output := self._finished.get(job)) is None:
-            check_blobs(asked.inputs, blobs)
+            # Rows may come without their brought model, which the pool then has or asks for.
+            is_brought = (
+                asked.kind is JobKind.BATCH and decode_part(asked.arguments).spec.brought_mib
+            )
+            check_blobs(asked.inputs[:1] if is_brought and len(blobs) == 1 else asked.inputs, blobs)
             output = self._agent.once(asked, partial(self._calculate, asked, blobs))
             with self._remembering:
                 self._remember(job, output)

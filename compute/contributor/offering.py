@@ -20,8 +20,6 @@ COVERED_MIN: Final = AIOS
 """More than a part of a training usually pays. The bond must cover that for each further place."""
 ANY_PRICE: Final = Amount(0)
 """As a lowest price: whatever covers the worker's fees."""
-WARM_UP: Final = "AIOS_WARM_UP"
-"""With 0 in this variable, a worker registers at once, and starts its actors for the first part."""
 WARMING: Final = "warming up for jobs"
 WARMED: Final = "the warm-up has ended"
 """A worker logs these two. Between them, a testnet that starts waits for it without a limit."""

@@ -31,6 +31,7 @@ from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
 from p2p_aios.ledger.studies.queries import GetStudySite, get_site
 from p2p_aios.ledger.studies.records import SITE_PRESENCES
+from p2p_aios.node.work.worker_duties import choose_listing
 from p2p_aios.sdk.chapters import follows_chapter, require_chapter
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.action import Action
@@ -174,7 +175,9 @@ async def _state_terms(
     from compute.engines import list_engines
 
     contact = await _find_contact(agent, client)
-    return replace(offer, engines=list_engines(), price_min=price_min, contact=contact)
+    listing = choose_listing(list_engines(), agent.pool.brought_mib)
+    offer = replace(offer, engines=listing.engines, brought_mib=listing.brought_mib)
+    return replace(offer, price_min=price_min, contact=contact)
 
 
 async def _find_contact(agent: Agent, client: Client) -> WorkerContact:
@@ -371,6 +374,7 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.engines,
         worker.price_min,
         worker.contact,
+        worker.brought_mib,
     )
 
 

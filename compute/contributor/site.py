@@ -11,12 +11,14 @@ from compute.contributor.agent import Agent, Policy
 from compute.contributor.config import SiteConfig
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.loading import await_data, load_granted
-from compute.contributor.offering import WARM_UP, WARMED, WARMING, protection_text
+from compute.contributor.offering import WARMED, WARMING, protection_text
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.piped_child import POLL_S
 from compute.contributor.registration import WorkerOffer, measure_speed
 from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.node.work.worker_duties import NO_SANDBOX, choose_listing
 from p2p_aios.progress import ProgressEvent, ProgressListener
+from p2p_aios.system.process import WARM_UP
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import TABLES_ONLY
@@ -76,6 +78,9 @@ class RunningSite:
         if policy.batches:
             lines.append(f"runs batches: {', '.join((TABLES_ONLY, *policy.batches.bases.names))}")
             lines.append("runs anybody's training jobs with these models, on rows that they bring")
+            if mib := policy.batches.bases.brought_mib:
+                is_offered = choose_listing((), mib).brought_mib
+                lines.append(f"runs anybody's models up to {mib} MiB" if is_offered else NO_SANDBOX)
         if names := policy.studies.offered_names:
             lines.append(f"answers studies: {', '.join(names)}")
         if consent.epsilon_max is not None:

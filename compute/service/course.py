@@ -181,6 +181,7 @@ class ServedJob:
             batch.on_step, batch.input_bytes_max = step, spool_bytes_max
             # `aios verify job` of 0.13.1 must still check the jobs that its node would have taken.
             batch.allows_columns, batch.seals_key = self._is_large, True
+            batch.may_bring = False  # No caller may have the operator's folders published.
             yield batch
 
     def _step(self, name: str, share: float) -> None:

@@ -11,7 +11,14 @@ import trio
 
 from compute.batch.api import RowTask, choose_model
 from compute.export.manifest import is_model_folder
-from compute.pretrained.api import Pretrained, check_trainable, find_base, open_base
+from compute.pretrained.api import (
+    Pretrained,
+    check_trainable,
+    find_base,
+    is_local,
+    open_base,
+    remote_name,
+)
 from compute.sdk.naming import find_source
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
@@ -64,7 +71,7 @@ class ServedModels:
             async with self._exporting:
                 name = await self._export(int(resolved))
         elif resolved not in self._allowed.models:
-            size_max = self._allowed.parameters_max
+            name, size_max = remote_name(resolved), self._allowed.parameters_max
         choose = partial(_choose, task, name, size_max)
         return name, await trio.to_thread.run_sync(choose, abandon_on_cancel=True)  # type: ignore[call-arg]
 
@@ -77,7 +84,9 @@ class ServedModels:
 
     async def fetch_base(self, resolved: str) -> None:
         """Download it. Raises Invalid(`pretrained_misfit`), and as `open_base`."""
-        size_max = None if resolved in self._allowed.models else self._allowed.parameters_max
+        size_max = None
+        if resolved not in self._allowed.models:
+            resolved, size_max = remote_name(resolved), self._allowed.parameters_max
         fetch = partial(open_base, resolved, size_max=size_max, check=_check_base)
         await trio.to_thread.run_sync(fetch, abandon_on_cancel=True)  # type: ignore[call-arg]
 
@@ -86,7 +95,7 @@ class ServedModels:
             if name in (listed, short_name(listed)):
                 return listed
         if (owned := _OWNED.fullmatch(name)) and owned[1] in self._allowed.owners:
-            return None if os.path.isfile(name) else name  # It would open as a GGUF file.
+            return None if is_local(name) else name
         return None
 
     async def _export(self, number: int) -> str:

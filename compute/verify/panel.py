@@ -63,6 +63,10 @@ def open_bases(asked: OpenBases, _: Sequence[bytes]) -> Answered[BasesOpened]:
     accepted = accept_bases(asked.allowed)
     if any(open_base(name).arithmetic == GGUF_VERSION for name in asked.allowed.models):
         check_arithmetic(GGUF_VERSION)  # The first audit then need not wait for the compiler.
+    if asked.allowed.brought_mib:
+        from compute.exact.graph.known import checked_loops
+
+        checked_loops()
     return Answered(BasesOpened(accepted))
 
 

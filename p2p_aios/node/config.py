@@ -27,6 +27,7 @@ are in the genesis (`params`).
     modules = ["nets.small:Net"]        # PyTorch modules that may run here, to score their models
     bases = ["HuggingFaceTB/*"]         # pretrained models on which it scores: names or folders
     base_parameters_max = 200000000     # largest model of a whole owner
+    brought_mib = 1024                  # largest model that may come with a job; by default none
 
     [jobs]                              # to pay for `job.run`; it needs rpc.token
     key = "jobs.pem"
@@ -70,6 +71,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import URLS_MAX, DefaultSchema, RpcLimits
 from p2p_aios.system.paths import expand_home, with_folders
 from p2p_aios.types.batch_api import API_KEYS_MAX, KEY_NAME_BYTES_MAX
+from p2p_aios.types.brought import BroughtMib
 from p2p_aios.types.node_jobs import DISK_MIB, FILE_MIB
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, AllowedBases
 from p2p_aios.types.storage import PRICED_LEAVES
@@ -176,6 +178,8 @@ class ComputeSection:
     bases: tuple[str, ...] = ()
     """Pretrained models on which this validator scores rounds: see `AllowedBases`."""
     base_parameters_max: Annotated[int, Range(0, 2**48)] = OWNER_PARAMETERS
+    brought_mib: BroughtMib = 0
+    """The largest ONNX model or Hugging Face folder of a stranger that it audits. 0: none."""
 
     @property
     def ray(self) -> tuple[str, ...]:
@@ -299,7 +303,7 @@ class NodeConfig:
     @property
     def allowed_bases(self) -> AllowedBases:
         compute = self.compute or ComputeSection()
-        return AllowedBases(compute.bases, compute.base_parameters_max)
+        return AllowedBases(compute.bases, compute.base_parameters_max, compute.brought_mib)
 
     @property
     def job_models(self) -> AllowedBases:

@@ -103,6 +103,7 @@ listen = {rpc_listen}
 # modules = []                      # PyTorch modules that may run here, e.g. "nets.small:Net"
 {bases:<32}    # pretrained models: "OWNER/NAME", "OWNER/*", a folder or a GGUF file
 # base_parameters_max = 200000000   # largest model of a whole owner
+# brought_mib = 0                   # largest model that may come with a job, up to 1024
 
 # [jobs]                            # to pay for job.run; it needs rpc.token
 # key = "jobs.pem"                  # the wallet

@@ -182,8 +182,10 @@ async def serve_node(
             nursery.start_soon(parts.reveals.run)
         if parts.bases is not None:
             nursery.start_soon(parts.bases.run)
+            nursery.start_soon(parts.bases.warm_up)
         if parts.key is not None and engines:
-            listing = EngineListing(parts.key, parts.chain, parts.transactions, engines)
+            mib = config.allowed_bases.brought_mib
+            listing = EngineListing(parts.key, parts.chain, parts.transactions, engines, mib)
             nursery.start_soon(listing.run, parts.finality)
         if parts.key is not None and (key_file := config.node.validator_key) is not None:
             nursery.start_soon(name_founder, parts, parts.key, key_file.parent / ENTRY_FILE)

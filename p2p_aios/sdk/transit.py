@@ -45,15 +45,16 @@ class TransitCalls:
         answer = await self._ask(lambda node: node.call("transit.has", {"cid": format_cid(cid)}))
         return bool(self._calls.read(bool, answer))
 
-    async def put(self, blob: bytes, job: Hash | None = None) -> Cid:
+    async def put(self, blob: bytes, job: Hash | None = None, cid: Cid | None = None) -> Cid:
         """Let the node hold a blob. It travels only if the node lacks it, and has room.
 
         job: the part whose output it is, or for whose dispute it is shown. Such blobs have room of
         their own. Any other is deleted unless an order names it within two minutes.
+        cid: of the blob, if it is known.
 
         Raises Unavailable: `upload_quota_used`, `storage_full`; and for `job`, as `fetch`.
         """
-        upload = TransitUpload(cid_of(blob), len(blob), job)
+        upload = TransitUpload(cid or cid_of(blob), len(blob), job)
 
         async def send(node: Transport) -> None:
             if await node.call("transit.offer", schema.to_json(upload)):

@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+WARM_UP: Final = "AIOS_WARM_UP"
+"""With 0 in this variable, workers and validators leave their warm-up to the first part."""
 ONE_THREAD: Final = {
     "OMP_NUM_THREADS": "1",
     "OPENBLAS_NUM_THREADS": "1",

@@ -12,6 +12,7 @@ from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.batches import BatchArguments
+from p2p_aios.types.brought import BroughtMib
 from p2p_aios.types.confidential import WorkerContact
 from p2p_aios.types.engines import ListedEngines
 from p2p_aios.types.event import Code, Event, Payment
@@ -107,6 +108,8 @@ class RegisterWorker(Action, tag=16):
     """The lowest payment for which it calculates a part of a batch or of a training."""
     contact: Annotated[WorkerContact | None, Since(5)] = None
     """Without it, the worker gets no confidential parts."""
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """The largest brought model that it runs. 0: none."""
 
 
 @dataclass(frozen=True, slots=True)

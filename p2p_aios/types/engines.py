@@ -8,11 +8,14 @@ import re
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
+from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
-from p2p_aios.types.batches import AVOIDED_MAX, PART_ROWS_MAX
+from p2p_aios.types.batches import AVOIDED_MAX, PART_BYTES_MAX, PART_ROWS_MAX
+from p2p_aios.types.brought import BROUGHT_FORMATS, BROUGHT_MIB_MAX, BroughtMib
 from p2p_aios.types.confidential import Envelope
-from p2p_aios.types.pretrained import PretrainedBase
+from p2p_aios.types.pretrained import AllowedBases, PretrainedBase
 from p2p_aios.units import Address, Cid, Hash
 
 ENGINES_MAX: Final = 32
@@ -45,6 +48,11 @@ class EngineId:
     def title(self) -> str:
         return f"{self.name} {self.task_version}.{self.format_version}"
 
+    @property
+    def is_brought(self) -> bool:
+        """Whether its models need the opt-in of `types.brought`."""
+        return self.format in BROUGHT_FORMATS
+
     def covers(self, wanted: "EngineId") -> bool:
         """Tell whether a program that lists this engine can run the wanted one."""
         return (
@@ -68,7 +76,14 @@ class EngineSpec:
     blobs: Annotated[tuple[Cid, ...], Size(0, MODEL_BLOBS_MAX)] = ()
     """The files of the model that travel with the job."""
     base: PretrainedBase | None = None
-    """A model that workers and validators get by themselves, and so must have accepted."""
+    """A model that workers and validators get by themselves. For a brought one, only a size."""
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """From `count_brought_mib`. The ledger believes it, and whoever opens the model checks it."""
+
+    @property
+    def fetched_base(self) -> PretrainedBase | None:
+        """The base that workers and validators must have accepted."""
+        return None if self.brought_mib else self.base
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,3 +111,17 @@ class ListEngines(Action, tag=30, since=5):
     """A validator says with which engines it audits parts."""
 
     engines: ListedEngines
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """The largest brought model that it audits. 0: none."""
+
+
+def brought_inputs_max(brought_mib: int = BROUGHT_MIB_MAX) -> int:
+    """Bound the bytes of a part's rows and brought model, with room for their encryption."""
+    return ((brought_mib + 1) << 20) + PART_BYTES_MAX
+
+
+def check_opt_in(spec: EngineSpec, allowed: AllowedBases) -> None:
+    """Refuse a brought model beyond an operator's size. Raises Invalid(`model_not_accepted`)."""
+    if spec.brought_mib > allowed.brought_mib:
+        why = f"the brought model has {spec.brought_mib} MiB, and {allowed.brought_mib} are allowed"
+        raise Invalid("model_not_accepted", why)

@@ -5,9 +5,11 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
+from p2p_aios.types.brought import BROUGHT_MIB_MAX, BroughtMib
 from p2p_aios.units import Hash
 
 BASES_MAX: Final = 8
@@ -17,9 +19,9 @@ OWNER_PARAMETERS: Final = 200_000_000
 TABLES_ONLY: Final = "tables"
 """In place of a model's name, it allows the batches of models without a pretrained base."""
 FILE_UNSUPPORTED: Final = (
-    "the format of this file is not supported: AIOS reads no models of ONNX, joblib, pickle or "
-    "XGBoost. Name a whole folder, which AIOS has trained or which has a transformer's "
-    "config.json, or for chats a .gguf file"
+    "the format of this file is not supported here: name a whole folder, which AIOS has trained "
+    "or which has a transformer's config.json, or for chats a .gguf file. For predictions, an "
+    ".onnx file works too: export a model of joblib, pickle or XGBoost to one"
 )
 """For whoever names a file in place of a model."""
 HUB_PART: Final = r"(?!.*(?:--|\.\.))\w[\w.-]{0,95}"
@@ -28,6 +30,8 @@ GGUF_TYPE: Final = r"\w[\w-]{0,31}"
 """What chooses a GGUF file of a repository, such as Q4_K_M."""
 _PINNED: Final = re.compile(rf"{HUB_PART}/{HUB_PART}(?::{GGUF_TYPE})?@[0-9a-f]{{40}}", re.ASCII)
 _OWNER: Final = re.compile(rf"({HUB_PART})/\*", re.ASCII)
+BROUGHT_ID: Final = Hash(bytes(32))
+"""In place of the id of a folder that travels with its job."""
 ParameterCount = Annotated[int, Range(0, 2**48)]
 
 
@@ -43,6 +47,9 @@ class PretrainedBase:
 
     @property
     def title(self) -> str:
+        """Outputs and signed reports have it, so it must not change."""
+        if self.id == BROUGHT_ID and not self.name:
+            return "a brought folder"
         return self.name.partition("@")[0] or f"the base {self.id.hex()[:16]}"
 
     @property
@@ -94,6 +101,8 @@ class AllowedBases:
     names: Annotated[tuple[Annotated[str, Size(1, 4096)], ...], Size(0, 64)] = ()
     """Each is a folder, a GGUF file, OWNER/NAME[:TYPE][@REVISION], or OWNER/* for a whole owner."""
     parameters_max: ParameterCount = OWNER_PARAMETERS
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """The largest model that may come with a job. 0: none."""
 
     @property
     def models(self) -> tuple[str, ...]:
@@ -112,6 +121,8 @@ class AllowedBases:
         """Raises Invalid(`bases_malformed`)."""
         if len(self.models) > BASES_MAX or len(self.owners) > OWNERS_MAX:
             why = f"allow at most {BASES_MAX} bases, and {OWNERS_MAX} whole owners"
+        elif not 0 <= self.brought_mib <= BROUGHT_MIB_MAX:
+            why = f"brought_mib must be from 0 to {BROUGHT_MIB_MAX}"
         elif not all(name.isprintable() and 0 < len(name) <= 1024 for name in self.names) or any(
             "*" in name for name in self.models
         ):

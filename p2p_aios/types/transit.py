@@ -7,7 +7,7 @@ from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.units import Address, Cid, Hash
 
 HELD_BYTES_MAX: Final = 256 << 20
-"""Rows and models that a node holds for one buyer at the same time."""
+"""Rows and models that a node holds for one buyer at the same time, beside a brought model."""
 PULL_S_MAX: Final = 120
 """Time for a node to get one blob from another."""
 

@@ -33,6 +33,7 @@ from p2p_aios.node.genesis import (
     wallet_balance,
 )
 from p2p_aios.params import Params
+from p2p_aios.types.brought import BROUGHT_MIB_MAX
 from p2p_aios.types.pretrained import OWNERS_MAX, AllowedBases
 from p2p_aios.units import Address, Amount
 from testnet.bitcoin.years import blocks_of, write_years
@@ -152,6 +153,8 @@ def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
         chapters = tuple(quicken(edition, params, wish.voting_s) for edition in chapters)
     has_batches = any(it.chapter == "compute" and it.version >= 3 for it in chapters)
     plan = replace(_make_plan(wish), batches=wish.batches if has_batches else None)
+    if plan.batches is not None:
+        plan = replace(plan, brought_mib=BROUGHT_MIB_MAX)
     validators = {node.name: make_validator_keys() for node in plan.nodes}
     wallets = {name: generate_key() for name in WALLETS}
     workers = {layout.worker(worker.name): generate_key() for worker in plan.workers}
@@ -321,6 +324,8 @@ def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
         config.setdefault("compute", {})["modules"] = list(plan.modules)
     if bases := dict.fromkeys((*plan.bases, *(plan.batches or ()))):
         config.setdefault("compute", {})["bases"] = list(bases)
+    if plan.brought_mib:
+        config.setdefault("compute", {})["brought_mib"] = plan.brought_mib
     return config
 
 

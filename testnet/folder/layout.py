@@ -30,6 +30,7 @@ from typing import Any, Final
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json, read_toml
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.store.formats import is_old_genesis
+from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import Hash
 
 DEFAULT_ROOT: Final = Path(".testnet")
@@ -115,6 +116,13 @@ class Plan:
     """Whether its workers have data of the user instead of digits."""
     studies: tuple[str, ...] = ()
     """Kinds of study whose code is loaded once for all its workers."""
+    brought_mib: int = 0
+    """The largest brought model that its workers run and its nodes audit."""
+
+    @property
+    def allowed_batches(self) -> AllowedBases:
+        """The models of its batch workers."""
+        return AllowedBases(self.batches or (), brought_mib=self.brought_mib)
 
     @property
     def has_digits(self) -> bool:
@@ -318,6 +326,7 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         batches=None if value.get("batches") is None else tuple(map(str, value["batches"])),
         has_tables=bool(value.get("has_tables") or value.get("worker_options")),
         studies=tuple(map(str, value.get("studies", ()))),
+        brought_mib=int(value.get("brought_mib", 0)),
     )
 
 

@@ -44,7 +44,7 @@ def site_of(layout: Layout, plan: Plan, worker: WorkerPlan) -> SiteConfig:
         chain_id_of(layout),
         data=SiteData.of(layout.worker_table(worker.name)),
         consent=consent,
-        batches=None if plan.batches is None else BatchConsent(AllowedBases(plan.batches)),
+        batches=None if plan.batches is None else BatchConsent(plan.allowed_batches),
         capacity=CAPACITY,  # With more places, its bond would cover only cheaper single jobs.
         cluster=cluster,
     )

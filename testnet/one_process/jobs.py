@@ -56,7 +56,9 @@ async def run_duties(
     async with trio.open_nursery() as nursery:
         nursery.start_soon(calculator.run)
         nursery.start_soon(dispatcher.run)
-        listing = EngineListing(solo.key, solo.chain, solo.transactions, list_engines())
+        listing = EngineListing(
+            solo.key, solo.chain, solo.transactions, list_engines(), tools.bases.brought_mib
+        )
         await nursery.start(listing.run, solo.finality)
         with trio.move_on_after(OPENING_S_MAX) as opening:
             await BasesWork(tools).run()

@@ -27,7 +27,6 @@ from p2p_aios.node.work import part_disputes
 from p2p_aios.params import PRESETS
 from p2p_aios.types.compute import JobKind, RetireWorker
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import AIOS
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
@@ -132,7 +131,7 @@ class JobWorker:
         config = SiteConfig(
             net.layout.worker(self.name),
             (net.plan.nodes[0].url,),
-            batches=BatchConsent(AllowedBases(net.plan.batches)),
+            batches=BatchConsent(net.plan.allowed_batches),
             # Without standing work, which would make it silent at a time that no test chooses.
             kinds=(JobKind.EVALUATE,),
         )

@@ -63,11 +63,13 @@ def _calculate(
     pool: ActorPool, opened: OpenedPart, allowed: AllowedBases, key: ActorKey | None
 ) -> Sequence[RowResult]:
     part = opened.part
-    title = part.spec.base.title if part.spec.base else ""
+    title = base.title if (base := part.spec.fetched_base) else ""
     shown = RunningPart(part.batch, part.part, part.rows, title, Millis(time.time_ns() // 10**6))
     work = ModelWork(part.spec, opened.blobs, allowed)
-    sent = work if key is None else EncryptedWork(part.spec, key.encrypt(work))
-    run = PartRun(WorkKind.BATCH, (part.batch, part.spec), sent, shown)
+    run = PartRun(WorkKind.BATCH, (part.batch, part.spec), work, shown)
+    if key is not None:
+        run.work = EncryptedWork(part.spec, b"")
+        run.pack_work = lambda: EncryptedWork(part.spec, key.encrypt(work))
     run.is_large = part.spec.engine.task == "chat" and is_large(part.spec.base)
     is_cut = pool.machines.is_ray and not _is_light(part, work)
     return _SharedPart(pool, run, opened.rows, is_cut, key).calculate()

@@ -70,6 +70,8 @@ class PartRun:
     shown: RunningPart | None = None
     is_large: bool = False
     """Whether it has chats of a large model. One actor of a machine takes them, on many threads."""
+    pack_work: Callable[[], object] | None = None
+    """Makes what a cold actor gets in place of `work`, if that is too slow for each part."""
     stored_work: object = None
     ended_s: float = 0.0
     answers: list[ActorAnswer] = field(default_factory=list)
@@ -171,7 +173,9 @@ class ActorPool:
             self._actors.append(actor)
         work, actor.is_loading = None, actor.work != run.work
         if actor.is_loading:
-            work = run.stored_work = run.stored_work or self.machines.put(run.work)
+            if run.stored_work is None:
+                run.stored_work = self.machines.put(run.pack_work() if run.pack_work else run.work)
+            work = run.stored_work
         actor.run, actor.work = run, run.work
         actor.holds_large |= run.is_large
         self._share_cores(actor.machine, run.kind, actor)

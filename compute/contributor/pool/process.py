@@ -14,7 +14,7 @@ from compute.contributor.piped_child import POLL_S, PipedChild
 from compute.contributor.pool.pipes import PipedCalls, explain_exit
 from compute.contributor.trainings.store import TrainingStore
 from compute.models.overtime import check_overtime
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
@@ -34,7 +34,7 @@ class BatchConsent:
     """How an owner lets the batches and trainings of others run."""
 
     bases: AllowedBases = NONE_ALLOWED
-    """Models without a pretrained base need no entry."""
+    """Models without a pretrained base need no entry, but brought ones need its `brought_mib`."""
     threads: int | None = None
     """For batches, and as many for trainings. By default one, and on Ray one for each CPU."""
 
@@ -56,6 +56,7 @@ class WorkPool:
 
     def __init__(self, consent: BatchConsent, folder: Path) -> None:
         self._consent, self._folder = consent, folder
+        self.brought_mib = consent.bases.brought_mib
         self.cluster: OwnCluster | None = None
         self.machine: JoinedMachine | None = None
         self.store = TrainingStore(folder)
@@ -68,7 +69,15 @@ class WorkPool:
         self, part: EnginePart, inputs: Sequence[bytes], key: "PartKey | None" = None
     ) -> bytes:
         """Wait for the output of a batch's part. Raises as `begin`, and `compute_timeout`."""
-        call = self.begin("answer", part, inputs, key)
+        if part.spec.brought_mib and len(inputs) > 1:
+            try:  # The child may have the model from an earlier part.
+                return self._await(self.begin("answer", part, inputs[:1], key))
+            except Unavailable as fault:
+                if not fault.has(Trait.GONE):
+                    raise
+        return self._await(self.begin("answer", part, inputs, key))
+
+    def _await(self, call: Future[bytes]) -> bytes:
         try:
             while not wait([call], POLL_S).done:
                 check_overtime()

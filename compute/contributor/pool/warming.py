@@ -11,7 +11,7 @@ from compute.contributor.pool.actors import ActorPool, PartRun, WorkKind
 from p2p_aios.errors import AiosError
 
 
-def warm_machines(pool: ActorPool) -> None:
+def warm_machines(pool: ActorPool, *, runs_graphs: bool = False) -> None:
     """Warm an actor on each machine. It waits only for the first, because others may be off.
 
     Raises as `ActorPool.wait`, and what the last actor raises if all fail.
@@ -19,7 +19,7 @@ def warm_machines(pool: ActorPool) -> None:
     run = PartRun(WorkKind.BATCH, None, _warm_actor)
     with pool.running(run):
         actors = [actor for own in pool.cores if (actor := pool.find_actor(run, own))]
-        calls = {pool.ask(actor, run) for actor in actors}
+        calls = {pool.ask(actor, run, runs_graphs) for actor in actors}
         while calls:
             for answer in pool.wait(run):
                 calls.remove(answer.call)
@@ -29,7 +29,7 @@ def warm_machines(pool: ActorPool) -> None:
                     raise answer.value
 
 
-def _warm_actor() -> None:
+def _warm_actor(runs_graphs: bool) -> None:
     """The other actors of its machine, also those of trainings, then find the kernels on disk."""
     from compute.engines import FORMATS, load_code
     from compute.exact.transformer.known import checked_kernels
@@ -44,3 +44,7 @@ def _warm_actor() -> None:
         are_steps_right(2, type_name)
     # Training jobs have the trees and linear models of studies.
     find_kind("train").rehearse(SimpleNamespace(model="auto"))
+    if runs_graphs:
+        from compute.exact.graph.known import checked_loops
+
+        checked_loops()

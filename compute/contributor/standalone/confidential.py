@@ -13,13 +13,14 @@ from compute.contributor.agent import Agent
 from compute.contributor.batches.turns import PartTurns, rank_part
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.hand_backs import calculating
+from compute.contributor.standalone.inputs import JobInputs
 from compute.contributor.standalone.sending import TransactionSender
 from compute.receipts import make_receipt
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.records import ComputeJob
-from p2p_aios.node.work.worker_duties import JobDuty, gather_inputs, order_job
+from p2p_aios.node.work.worker_duties import JobDuty, order_job
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.transit import MEETING_S
@@ -33,11 +34,12 @@ from p2p_aios.units import Cid
 class ConfidentialParts:
     """Those of one agent."""
 
-    def __init__(self, agent: Agent, contact: NodeContact, sender: TransactionSender) -> None:
+    def __init__(
+        self, agent: Agent, contact: NodeContact, sender: TransactionSender, inputs: JobInputs
+    ) -> None:
         self._agent, self._contact, self._sender = agent, contact, sender
         self._turns = PartTurns()
-        self._model: dict[Cid, bytes] = {}
-        """The encrypted blobs of the latest batch's model, which all its parts need."""
+        self._inputs = inputs
 
     async def deliver(
         self, client: Client, params: Params, duty: JobDuty, job: ComputeJob, held: dict[Cid, bytes]
@@ -71,18 +73,14 @@ class ConfidentialParts:
             await client.transit.put(output, job)
 
     async def _fetch(self, client: Client, job: ComputeJob, held: dict[Cid, bytes]) -> list[bytes]:
-        async def hold(cid: Cid, bytes_max: int) -> int:
+        async def fetch(cid: Cid, bytes_max: int) -> bytes:
             try:
                 with self._contact.patiently(MEETING_S, bytes_max):
-                    known = held.get(cid) or self._model.get(cid)
-                    held[cid] = known or await client.transit.fetch(job.id, cid)
+                    return await client.transit.fetch(job.id, cid)
             except Invalid as fault:  # The node is at fault, not the part.
                 raise Unavailable(fault.code, fault.message, *fault.traits) from None
-            return len(held[cid])
 
-        await gather_inputs(job.order.inputs, hold)
-        self._model = {cid: held[cid] for cid in job.order.inputs[1:]}
-        return [held[cid] for cid in job.order.inputs]
+        return await self._inputs.gather(job, held, fetch)
 
     async def _calculate(
         self, asked: RunJob, job: ComputeJob, key: PartKey, inputs: Sequence[bytes]

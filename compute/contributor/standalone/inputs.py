@@ -4,21 +4,58 @@ A node searches its peers for only four blobs of one client at a time. Three of 
 kept for the first search of work that can begin.
 """
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
 import trio
 
+from compute.contributor.batches.kept_models import KeptModels
 from compute.contributor.standalone.contact import NodeContact
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.compute.parts import brought_mib_of
+from p2p_aios.ledger.compute.records import ComputeJob
+from p2p_aios.node.keyed_locks import KeyedLocks
+from p2p_aios.node.work.worker_duties import gather_inputs
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.gateway import BLOB_BYTES_MAX
-from p2p_aios.units import Cid
+from p2p_aios.units import Address, Cid
 
 FINDING_S: Final = 3.0
 """Time for a node to get a blob from its peers."""
 FIRST_SEARCHES_MAX: Final = 3
 MISSED_MAX: Final = 1024
+
+
+class JobInputs:
+    """Gathers the inputs of jobs. The parts of a batch share one download of their model."""
+
+    def __init__(self) -> None:
+        self._models = KeptModels()
+        self._fetching: KeyedLocks[tuple[Address, Cid]] = KeyedLocks()
+        """Also by buyer, because another may name the same blob at a slow node."""
+
+    async def gather(
+        self, job: ComputeJob, held: dict[Cid, bytes], fetch: Callable[[Cid, int], Awaitable[bytes]]
+    ) -> list[bytes]:
+        """Get them in their order. Raises as `gather_inputs`.
+
+        held: the inputs, from one attempt to the next. fetch: gets one of at most so many bytes.
+        """
+        cids = job.order.inputs
+        of_model = cids[1:] if job.is_part else ()
+        model = self._models.blobs_of(of_model)
+
+        async def hold(cid: Cid, bytes_max: int) -> int:
+            if cid in of_model and cid not in held:
+                async with self._fetching.take((job.submitter, cid)):
+                    held[cid] = model[cid] = model.get(cid) or await fetch(cid, bytes_max)
+            if cid not in held:
+                held[cid] = await fetch(cid, bytes_max)
+            return len(held[cid])
+
+        await gather_inputs(cids, hold, brought_mib_of(job.order))
+        return [held[cid] for cid in cids]
 
 
 class InputFetcher:

@@ -27,7 +27,7 @@ from compute.contributor.requests import default_handlers
 from compute.contributor.standalone.confidential import ConfidentialParts
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.hand_backs import HandBack, HandBacks, OrderedDuty, calculating
-from compute.contributor.standalone.inputs import InputFetcher
+from compute.contributor.standalone.inputs import InputFetcher, JobInputs
 from compute.contributor.standalone.sending import TransactionSender
 from compute.contributor.standalone.watch import (
     DutyWatch,
@@ -54,7 +54,6 @@ from p2p_aios.node.work.worker_duties import (
     MaskDuty,
     RevealDuty,
     TrainDuty,
-    gather_inputs,
     order_job,
     order_mask_step,
     order_training,
@@ -110,13 +109,12 @@ class DutyPerformer:
         self._progress: dict[OwnDuty, DutyProgress] = {}
         self._looked = trio.Event()
         self.sender = TransactionSender(agent, orders, contact, watch)
-        self.confidential = ConfidentialParts(agent, contact, self.sender)
+        self._job_inputs = JobInputs()
+        self.confidential = ConfidentialParts(agent, contact, self.sender, self._job_inputs)
         self._inputs = InputFetcher(contact)
         self._hand_backs = HandBacks(contact, watch, self.sender, price_min)
         self._uploaded: set[Cid] = set()
         """What the node in use has got."""
-        self._model: dict[Cid, bytes] = {}
-        """The blobs of the latest batch's model, which all its parts need."""
 
     async def run(self, client: Client, params: Params) -> None:
         """Do what is due. Ends only by raising the reason to leave this node."""
@@ -258,9 +256,8 @@ class DutyPerformer:
             await self._await_proof(duty)
             return
         with calculating(job):
-            inputs = await self._fetch_inputs(client, duty, job.order.inputs)
-        if job.is_part:
-            self._model = dict(zip(job.order.inputs[1:], inputs[1:], strict=True))
+            fetch = partial(self._inputs.fetch, client)
+            inputs = await self._job_inputs.gather(job, self._progress[duty].inputs, fetch)
         await self._submit(client, params, partial(order_job, duty, job.order), inputs, job)
         if job.is_standing:
             log.debug("%s: sent (the chain's standing work)", describe_duty(duty))
@@ -317,26 +314,11 @@ class DutyPerformer:
         with self._contact.patiently():
             return await self._orders.confirm_submitter(duty.job, job.submitter, job.order)
 
-    async def _fetch_inputs(
-        self, client: Client, duty: JobDuty, cids: Sequence[Cid]
-    ) -> list[bytes]:
-        blobs: dict[Cid, bytes] = {}
-
-        async def hold(cid: Cid, bytes_max: int) -> int:
-            blobs[cid] = await self._fetch(client, duty, cid, bytes_max)
-            return len(blobs[cid])
-
-        await gather_inputs(cids, hold)
-        return [blobs[cid] for cid in cids]
-
     async def _fetch(self, client: Client, duty: OwnDuty, cid: Cid, bytes_max: int) -> bytes:
         held = self._progress[duty].inputs
-        if cid in self._model and len(self._model[cid]) <= bytes_max:
-            held[cid] = self._model[cid]
         if cid not in held:
             # The blobs of a round wait for no turn, because strangers can order jobs.
-            get = self._inputs.fetch if isinstance(duty, JobDuty) else self._inputs.download
-            held[cid] = await get(client, cid, bytes_max)
+            held[cid] = await self._inputs.download(client, cid, bytes_max)
         return held[cid]
 
     async def _submit(

@@ -36,7 +36,6 @@ from compute.sdk.buying.journal import (
     PartJournal,
     full_name,
 )
-from compute.sdk.buying.offers import explain_engine
 from compute.sdk.buying.orders import CALCULATING, BatchOrders
 from compute.sdk.buying.output import BatchOutput, BatchSummary, FinishedRows, summarize
 from compute.sdk.buying.parts import PartOrders
@@ -51,8 +50,9 @@ from compute.sdk.buying.prices import (
 from compute.sdk.buying.quotes import BatchQuote, quote_batch
 from compute.sdk.buying.rows import RowSpool
 from compute.sdk.buying.versions import (
-    choose_offered,
+    bring_folder,
     describe_fallback,
+    find_offered,
     has_ended,
     list_begun,
     note_rules,
@@ -73,7 +73,6 @@ from p2p_aios.units import Address, Hash
 LOCAL_STEP_S: Final = 5
 """The work between two signs of progress."""
 _USUAL_TERMS: Final = BatchTerms()
-_TOO_DEAR: Final = "the workers with the newer one ask for more than the usual price"
 OnBatchRows = Callable[[int, int], None]
 """Gets the number of rows that are done, and of all that can be calculated."""
 
@@ -97,6 +96,8 @@ class FileBatch:
         """Is told each pass over the input or the output, perhaps in another thread."""
         self.allows_columns = True
         """Without it, AIOS 0.13.1 can verify all batches that it can run."""
+        self.may_bring = True
+        """Whether a Hugging Face folder travels with the job if the network lacks it."""
         self.seals_key = False
         """Whether the record of a confidential batch also gets its key: see `seal_key`."""
         self.phase = CALCULATING
@@ -184,7 +185,8 @@ class FileBatch:
 
         price_only: neither the balance nor `terms.max_cost` must allow it.
         Raises Invalid: `unknown_action`, `no_worker`, `base_not_accepted`, `funds_insufficient`,
-        `max_cost_exceeded`, `batch_differs`, `confidentiality_differs`, `file_exists`.
+        `max_cost_exceeded`, `batch_differs`, `confidentiality_differs`, `file_exists`,
+        `model_not_accepted`.
         """
         self._quoted = terms
         orders = await self._plan(client, terms)
@@ -292,6 +294,7 @@ class FileBatch:
         record = replace(self._record, chain=(await client.chain())[0])
         journal.note_fact("record", schema.encode(record))
         orders = await self._open_orders(client, terms, self.task)
+        orders.on_step = self.on_step
         written = await output.write_during(partial(orders.run, key, count, approve))
         await trio.to_thread.run_sync(self._finish, record, written)
 
@@ -350,7 +353,8 @@ class FileBatch:
         """Take the version in which parts were paid for. False if those were of another batch,
         which has ended. Raises Invalid(`batch_differs`)."""
         journal = self._journal
-        for task in list_begun(self._wanted, journal):
+        brought = await bring_folder(self._wanted) if journal.read("fact", "brought") else None
+        for task in list_begun(brought or self._wanted, journal):
             self._use(task)
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
             if self._is_in_journal(chain):
@@ -374,7 +378,7 @@ class FileBatch:
             self._warn(f"rows that are refused and not sent: {self._too_new_rows:,}, because {why}")
         fitting = await orders.find_workers()
         workers = orders.affordable(orders.present(fitting) or fitting)
-        parts = divide_rows(self._spool, workers, terms)
+        parts = divide_rows(self._spool, workers, terms, self.task.spec.brought_mib)
         key = self._new_key if terms.confidential else None
         self._journal.begin(self._identify(chain, key), parts)
         note_rules(self._journal, self.task)
@@ -389,25 +393,13 @@ class FileBatch:
         return self.id == self._identify(chain, secrecy.read_job_key(self._journal))
 
     async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
-        """Fall back to a version that the network has, if necessary. Raises as `find_workers`."""
-        wanted = self._wanted
-        orders = await self._open_orders(client, terms, wanted.fallbacks[0])
-        fitting = await orders.find_workers()
-        workers = orders.affordable(orders.present(fitting) or fitting)
-        offers = await orders.read_offers()
-        self._use(choose_offered(wanted, offers, workers))
-        explain = partial(
-            explain_engine, title=wanted.title, version=orders.tariff.version, offers=offers
-        )
-        # For the rows that its version refuses, the next one is enough.
-        newer = (task for task in wanted.fallbacks if task.version > self.task.version)
-        self._why_older = explain(next(newer, wanted).spec)
-        if difference := describe_fallback(wanted, self.task):
-            is_offered = any(offer.runs(wanted.spec) for offer in orders.present(fitting))
-            why = _TOO_DEAR if is_offered and offers.audits(wanted.spec) else explain(wanted.spec)
-            self._warn(f"{difference}: {why}")
-        elif not all(offer.runs(self.task.spec) for offer in workers):
-            self._warn("workers that have not been upgraded get no part of this batch")
+        opening = partial(self._open_orders, client, terms)
+        found = await find_offered(self._wanted, opening, may_bring=self.may_bring)
+        self._use(found.task)
+        self._warn(*found.notes)
+        self._why_older = found.why_older
+        # A run must not publish weights of which its quote has said nothing.
+        self.may_bring &= bool(found.task.spec.brought_mib)
 
     def _use(self, task: RowTask) -> None:
         if (task.version, task.model.base) != (self.task.version, self.task.model.base):

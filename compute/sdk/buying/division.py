@@ -22,6 +22,8 @@ CORES_MAX: Final = 20
 slow worker with one core deliver."""
 SLOW_PART_S: Final = 30
 """Validators repeat at least one row of each part. So slow rows get longer parts."""
+BROUGHT_MIB_MS: Final = 10
+"""Work for each MiB of a brought model, in each part, since any may be the first of its worker."""
 _BYTES_MAX: Final = PART_BYTES_MAX // 2
 _WHOLE: Final = 1 << 32
 """The shares that fill a part."""
@@ -39,7 +41,7 @@ class EstimatedRows(Protocol):
 
 
 def divide_rows(
-    spool: EstimatedRows, workers: Sequence[BatchOffer], terms: BatchTerms
+    spool: EstimatedRows, workers: Sequence[BatchOffer], terms: BatchTerms, brought_mib: int = 0
 ) -> list[PartEntry]:
     """Make parts of equal work for these workers, or parts of `part_rows`."""
     usual_s = usual_part_s(workers, terms)
@@ -63,10 +65,10 @@ def divide_rows(
             size += int(room[end] - room[start])
             part_ns += int(work_ns[end] - work_ns[start])
             if (start := end) < len(middles):
-                parts.append(_make_part(rows, part_ns))
+                parts.append(_make_part(rows, part_ns, brought_mib))
                 left -= filled
                 rows = filled = size = part_ns = 0
-    return [*parts, _make_part(rows, part_ns)] if rows else []
+    return [*parts, _make_part(rows, part_ns, brought_mib)] if rows else []
 
 
 def usual_part_s(workers: Sequence[BatchOffer], terms: BatchTerms) -> float:
@@ -95,5 +97,5 @@ def _add_up(spool: EstimatedRows, usual_s: float) -> Iterator[list[_Sums]]:
         yield [np.append(0, column.astype(np.int64).cumsum()) for column in columns]
 
 
-def _make_part(rows: int, work_ns: int) -> PartEntry:
-    return PartEntry(0, rows, -(-work_ns // 10**6))
+def _make_part(rows: int, work_ns: int, brought_mib: int) -> PartEntry:
+    return PartEntry(0, rows, -(-work_ns // 10**6) + BROUGHT_MIB_MS * brought_mib)

@@ -26,6 +26,7 @@ from p2p_aios.params import Params
 from p2p_aios.progress import describe_duration
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.batches import PART_BYTES_MAX
+from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.retention import UPLOAD_BYTES_MIN, Retention, UploadAllowance
 from p2p_aios.units import Cid
 
@@ -35,7 +36,7 @@ if TYPE_CHECKING:  # A training loads no tasks of batches.
 PARTS_MAX: Final = 1 << 20
 """So many fit into the record of a batch."""
 MODEL_BYTES_MAX: Final = (256 << 20) - PART_BYTES_MAX
-"""What the inputs that a worker accepts leave beside the rows."""
+"""What the inputs that a worker accepts leave beside the rows. A brought model may be larger."""
 OUTPUT_PER_RESULT: Final = 5
 """As text, a vector takes up to so many times its bytes."""
 _RELEASED_HOURLY: Final = 256 << 20
@@ -55,7 +56,8 @@ def check_size(
     journal: PartJournal,
     spool: "RowSpool",
     unordered: Iterable[int],
-    model_bytes: int,
+    spec: EngineSpec,
+    blobs: Sequence[bytes],
     warn: Callable[[str], None],
 ) -> float:
     """Hold a batch against the limits that need no node. Returns the unordered share of its rows.
@@ -66,7 +68,7 @@ def check_size(
     if len(parts) > PARTS_MAX:
         why = f"a batch has at most {PARTS_MAX:,} parts; raise --part-rows, or divide the input"
         raise Invalid("job_too_large", why)
-    if model_bytes > MODEL_BYTES_MAX:
+    if not spec.brought_mib and sum(map(len, blobs)) > MODEL_BYTES_MAX:
         why = f"workers take a model of at most {describe_bytes(MODEL_BYTES_MAX)}; use --local"
         raise Invalid("job_too_large", why)
     share = sum(parts[number].rows for number in unordered) / spool.count

@@ -12,7 +12,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, WorkerView
 from p2p_aios.sdk.chapters import ADOPTING
 from p2p_aios.types.engines import EngineSpec
-from p2p_aios.types.pretrained import OWNER_PARAMETERS, PretrainedBase
+from p2p_aios.types.pretrained import OWNER_PARAMETERS, TABLES_ONLY, PretrainedBase
 from p2p_aios.units import Address, Amount
 
 _NOBODY: Final = Address(b"")
@@ -48,6 +48,26 @@ def require_audits(offers: BatchOffers, title: str) -> None:
             f"too few validators accept {title}, so nobody would check the workers; choose a "
             "model of `aios learn bases`, or ask their operators to add it to compute.bases",
         )
+
+
+def require_opt_ins(offers: BatchOffers, mib: int, title: str) -> None:
+    """Refuse a brought model that too few accept. Raises Invalid(`model_not_accepted`)."""
+
+    def name_limit(most: int) -> str:
+        return f"at most {most} MiB" if most else "no such model"
+
+    lacks = []
+    if (most := max((offer.brought_mib for offer in offers.workers), default=0)) < mib:
+        joining = f"aios worker join --allow-batch {TABLES_ONLY} --brought-mib {mib}"
+        lacks.append(f"the workers take {name_limit(most)}: start one with `{joining}`")
+    if offers.brought_mib < mib:
+        lacks.append(
+            f"the validators audit {name_limit(offers.brought_mib)}: more than 2/3 of them need "
+            f"compute.brought_mib = {mib} or more"
+        )
+    if lacks:
+        why = f"{title} would travel with the job, as {mib} MiB, but {'; and '.join(lacks)}"
+        raise Invalid("model_not_accepted", f"{why}; or calculate here with --local")
 
 
 def advise_allowing(base: PretrainedBase | None) -> str:

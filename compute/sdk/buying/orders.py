@@ -31,6 +31,7 @@ from p2p_aios.ledger.compute.parts import encode_part
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, GetOffers
 from p2p_aios.ledger.compute.records import JobDecline
 from p2p_aios.ledger.compute.windows import is_large
+from p2p_aios.progress import OnStep, quietly
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import JobKind, SubmitJob, WorkerCondition
 from p2p_aios.types.engines import EnginePart
@@ -43,6 +44,8 @@ LOOKS_PER_BLOCK: Final = 4
 """At the last part of a batch. With more parts the looks become rarer, down to one in a block."""
 ANY_ROWS: Final = cid_of(b"")
 CALCULATING: Final = "calculating"
+JUDGING: Final = "waiting for the validators"
+UPLOADING: Final = "uploading the model"
 
 
 @dataclass
@@ -58,6 +61,8 @@ class JobOrders(ABC):
 
     def __post_init__(self) -> None:
         self._block_s = self.tariff.params.block_interval_ms / 1000
+        self.on_step: OnStep = quietly
+        """Is told how far the upload of a brought model has come."""
         self._watch = ChainWatch(self._client)
         self._pacing = Pacing(self._client, self.tariff.params, self._tell)
         self._failures: Counter[int] = Counter()
@@ -113,7 +118,7 @@ class JobOrders(ABC):
         await self.collect()
 
     async def read_offers(self) -> BatchOffers:
-        return await self._watch.read_offers(GetOffers(self._chosen.spec.base))
+        return await self._watch.read_offers(GetOffers(self._chosen.spec.fetched_base))
 
     async def find_workers(
         self, payment: int = 0, account: Address | None = None
@@ -151,6 +156,10 @@ class JobOrders(ABC):
     def _is_idle(self) -> bool:
         """Whether nothing that was sent is still undecided."""
         return not self._journal.open_parts
+
+    def _show_upload(self, share: float) -> None:
+        if self._chosen.spec.brought_mib:
+            self.on_step(UPLOADING, share)
 
     def _require_workers(
         self, offers: BatchOffers, payment: int, account: Address | None
@@ -282,9 +291,11 @@ class BatchOrders(JobOrders):
     def _window(self, part: PartEntry, doublings: int) -> int:
         """Chats of a large model differ by minutes, and a short one may wait behind the longest."""
         task, tariff = self._chosen, self.tariff
-        if not (task.knows_work or is_large(task.spec.base)):
+        if not (task.knows_work or is_large(task.spec.base) or task.spec.brought_mib):
             return super()._window(part, doublings)
-        needed = tariff.needed_blocks(task.base_bytes, task.slowness * self._longest_part_ms)
+        # A brought model goes to the worker's node first.
+        fetched = 2 * (task.spec.brought_mib << 20) or task.base_bytes
+        needed = tariff.needed_blocks(fetched, task.slowness * self._longest_part_ms)
         longest = tariff.longest_window(task.spec.base)
         return self._terms.window_blocks or min(needed << doublings, longest)
 

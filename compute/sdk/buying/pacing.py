@@ -44,18 +44,28 @@ class Pacing:
         """Whether nothing new should be uploaded or ordered now."""
         return trio.current_time() < self._resume_s
 
-    async def upload(self, blobs: Mapping[Cid, bytes], later_bytes: int = 0) -> bool:
+    async def upload(
+        self,
+        blobs: Mapping[Cid, bytes],
+        later_bytes: int = 0,
+        on_share: Callable[[float], None] = lambda _share: None,
+    ) -> bool:
         """Give the node those inputs of an order that it lacks. False if that has to wait.
 
         They wait together, because a node soon deletes a blob that no order names.
-        later_bytes: what the job will upload after them. Raises as `require_fit`.
+        later_bytes: what the job will upload after them. on_share: gets the progress, if several
+        blobs travel. Raises as `require_fit`.
         """
         if self.is_waiting:
             return False
         missing = await find_missing(self._client, blobs)
         if missing and not await self._has_room([*map(len, missing.values())], later_bytes):
             return False
+        sent, total = 0, count_uploads([*map(len, missing.values())])
         for cid, blob in missing.items():
+            if len(missing) > 1:
+                on_share(sent / total)
+            sent += count_uploads([len(blob)])
             try:
                 await self._client.blobs.put(blob, cid)
             except Unavailable as fault:

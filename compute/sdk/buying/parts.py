@@ -19,6 +19,7 @@ from compute.sdk.buying.limits import LimitForecast, check_rows, check_size
 from compute.sdk.buying.offers import find_takers
 from compute.sdk.buying.orders import (
     ANY_ROWS,
+    JUDGING,
     ORDERS_MAX,
     BatchOrders,
     cancelled_batch,
@@ -74,6 +75,8 @@ class PartOrders(BatchOrders):
         self._sent_s: dict[int, float] = {}
         self._placed: set[int] = set()
         """The parts that had a worker at the last look."""
+        self._delivered: set[int] = set()
+        """Those of them that were being audited."""
         self._chain_avoids = self.tariff.version >= 4
         self._unserved_s: dict[Hash, float] = {}
         self._has_new_struck = bool(self._struck)
@@ -91,6 +94,11 @@ class PartOrders(BatchOrders):
         """What each part needs beside its rows."""
         return dict(zip(self._chosen.spec.blobs, self._chosen.blobs, strict=True))
 
+    @property
+    def phase(self) -> str:
+        is_held_up = self._delivered and self._delivered >= self._journal.open_parts
+        return JUDGING if is_held_up else super().phase
+
     def open_parts(self) -> list[int]:
         """List the parts that are ordered, and whose results are still missing."""
         return sorted(self._journal.open_parts)
@@ -104,16 +112,18 @@ class PartOrders(BatchOrders):
 
     def describe_readers(self, *, is_private: bool) -> tuple[str, ...]:
         weights = ", and the model with its weights" if self._chosen.blobs else ""
+        brought = "This job publishes your model; --confidential encrypts it."
         return (
             f"{name_public(is_private=is_private)} can read and keep the model's inputs and its "
             f"outputs{weights}. Other columns stay here.",
+            *([brought] if self._chosen.spec.brought_mib else []),
         )
 
     async def check_limits(self, account: Address, warn: Callable[[str], None]) -> LimitForecast:
         journal, spool = self._journal, self._spool
         if not (unordered := [*filter(self.count_unordered, range(len(journal.parts)))]):
             return LimitForecast()
-        share = check_size(journal, spool, unordered, sum(map(len, self._chosen.blobs)), warn)
+        share = check_size(journal, spool, unordered, self._chosen.spec, self._chosen.blobs, warn)
         in_columns = self.takes_columns(self.affordable(await self.find_workers(0, account)))
         return await check_rows(
             *(self._client, self.tariff.params, self.model_blobs, warn),
@@ -185,6 +195,7 @@ class PartOrders(BatchOrders):
         lacking, parts, numbers = [], self._journal.parts, self.open_parts()
         due_s = trio.current_time() - RESENDING_BLOCKS * self._block_s
         self._placed.clear()
+        self._delivered.clear()
         await self._watch.look([parts[number] for number in numbers])
         for number in numbers:
             check()
@@ -224,7 +235,8 @@ class PartOrders(BatchOrders):
         journal, cid = self._journal, cid_of(rows)
         later = max(0, len(journal.parts) - journal.fetched_parts - len(journal.open_parts) - 1)
         later_bytes = later * max(len(rows), UPLOAD_BYTES_MIN)
-        is_sent = await self._pacing.upload(self.model_blobs | {cid: rows}, later_bytes)
+        blobs = self.model_blobs | {cid: rows}
+        is_sent = await self._pacing.upload(blobs, later_bytes, self._show_upload)
         return cid if is_sent else None
 
     async def _order_more(self, key: KeyPair, approve: OnOrder) -> None:
@@ -291,6 +303,8 @@ class PartOrders(BatchOrders):
         self._note_declines(number, job)
         if job.state in (JobStatus.ASSIGNED, JobStatus.DELIVERED):
             self._placed.add(number)
+        if job.state is JobStatus.DELIVERED:
+            self._delivered.add(number)
         if not is_cancelled(job):
             self._wanted.add(number)
         elif number in self._wanted:

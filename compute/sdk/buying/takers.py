@@ -11,6 +11,7 @@ from compute.sdk.buying.offers import (
     find_takers,
     needed_version,
     require_audits,
+    require_opt_ins,
 )
 from compute.sdk.buying.prices import BatchTerms
 from p2p_aios.errors import Invalid
@@ -41,19 +42,22 @@ def require_workers(
 ) -> list[BatchOffer]:
     """List the workers that run a task. One of their bonds must cover the payment.
 
-    version: of `compute`. Raises Invalid: `no_worker`, `base_not_accepted`.
+    version: of `compute`. Raises Invalid: `no_worker`, `base_not_accepted`, `model_not_accepted`.
     """
     spec, title = task.spec, task.title
     explain = partial(explain_engine, spec, title, version, offers)
     workers = [offer for offer in offers.workers if offer.address not in struck]
+    if version >= needed_version(spec):
+        require_opt_ins(offers, spec.brought_mib, title)
     if not workers and version >= needed_version(spec):
         others = ", except those that have cheated" if struck else ""
+        model = "MODEL" if spec.fetched_base else TABLES_ONLY
         raise Invalid(
             "no_worker",
             f"no worker takes batches of {title}{others}; start one with "
-            f"`aios worker join --allow-batch {'MODEL' if spec.base else TABLES_ONLY}` and let it "
+            f"`aios worker join --allow-batch {model}` and let it "
             "warm up until it says `waiting for work`, or calculate here with --local"
-            + advise_allowing(spec.base),
+            + advise_allowing(spec.fetched_base),
         )
     only_here = "this batch runs only with --local now"
     if not (workers := [offer for offer in workers if offer.runs(spec)]):

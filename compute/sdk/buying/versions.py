@@ -1,14 +1,33 @@
 """Chooses the version of a batch's engine, and keeps it for as long as the batch is unfinished."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Final, NamedTuple
+
+import trio
 
 from compute.batch.api import ReadingOptions, RequestReader, RowTask
 from compute.images.formats import ReaderVersion, installed_version
 from compute.sdk.buying.journal import PartJournal
+from compute.sdk.buying.offers import explain_engine
+from compute.sdk.buying.orders import BatchOrders
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
 from p2p_aios.types.batches import FIRST_ANSWERS
+
+_TOO_DEAR: Final = "the workers with the newer one ask for more than the usual price"
+OpenOrders = Callable[[RowTask], Awaitable[BatchOrders]]
+
+
+class OfferedTask(NamedTuple):
+    """A task in the form that a network runs."""
+
+    task: RowTask
+    why_older: str
+    """What keeps it from the next version."""
+    notes: list[str]
 
 
 def choose_rules(
@@ -31,6 +50,8 @@ def choose_rules(
 def note_rules(journal: PartJournal, task: RowTask) -> None:
     """Store the rules with which a batch begins."""
     journal.note_fact("answers", b"%d" % task.version)
+    if task.spec.brought_mib:
+        journal.note_fact("brought", b"1")
     journal.note_fact("request_reader", b"%d" % task.request_reader)
     if task.image_reader:
         journal.note_fact("reader", b"%d" % task.image_reader)
@@ -39,6 +60,12 @@ def note_rules(journal: PartJournal, task: RowTask) -> None:
 def has_ended(journal: PartJournal) -> bool:
     """Tell whether the batch of a journal is written or cancelled."""
     return bool(journal.read("fact", "written") or journal.read("fact", "cancelled"))
+
+
+async def bring_folder(task: RowTask) -> RowTask | None:
+    """Let the local folder of a task travel with the job. None for all other models."""
+    model = await trio.to_thread.run_sync(task.model.brought)
+    return None if model is None else replace(task, model=model)
 
 
 def list_begun(task: RowTask, journal: PartJournal) -> Iterator[RowTask]:
@@ -50,6 +77,44 @@ def list_begun(task: RowTask, journal: PartJournal) -> Iterator[RowTask]:
     for model in filter(None, (task.model, former)):
         for format_version in range(model.version, 0, -1):
             yield replace(task, version=version, model=replace(model, version=format_version))
+
+
+async def find_offered(wanted: RowTask, open_orders: OpenOrders, *, may_bring: bool) -> OfferedTask:
+    """Fall back to a version that the network has, or bring a folder that it lacks.
+
+    Raises as `find_workers`.
+    """
+    orders = await open_orders(wanted.fallbacks[0])
+    try:
+        return await _find_version(wanted, orders)
+    except Invalid as refusal:
+        try:
+            if may_bring and orders.tariff.version >= 5 and (brought := await bring_folder(wanted)):
+                found = await _find_version(brought, await open_orders(brought.fallbacks[0]))
+                found.notes.append(f"the network lacks {wanted.title}, so its weights are sent")
+                return found
+        except Invalid as second:
+            why = f"{refusal.message}. Nor can the folder be sent: {second.message}"
+            raise Invalid(refusal.code, why) from None
+        raise
+
+
+async def _find_version(wanted: RowTask, orders: BatchOrders) -> OfferedTask:
+    fitting = await orders.find_workers()
+    workers = orders.affordable(orders.present(fitting) or fitting)
+    offers = await orders.read_offers()
+    task, notes = choose_offered(wanted, offers, workers), []
+    version = orders.tariff.version
+    explain = partial(explain_engine, title=wanted.title, version=version, offers=offers)
+    if difference := describe_fallback(wanted, task):
+        is_offered = any(offer.runs(wanted.spec) for offer in orders.present(fitting))
+        why = _TOO_DEAR if is_offered and offers.audits(wanted.spec) else explain(wanted.spec)
+        notes.append(f"{difference}: {why}")
+    elif not all(offer.runs(task.spec) for offer in workers):
+        notes.append("workers that have not been upgraded get no part of this batch")
+    # For the rows that its version refuses, the next one is enough.
+    newer = (other for other in wanted.fallbacks if other.version > task.version)
+    return OfferedTask(task, explain(next(newer, wanted).spec), notes)
 
 
 def choose_offered(task: RowTask, offers: BatchOffers, workers: Sequence[BatchOffer]) -> RowTask:

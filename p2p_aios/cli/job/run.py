@@ -16,7 +16,12 @@ from p2p_aios.cli.job.finished import save_finished
 from p2p_aios.cli.job.options import MaxCostOption, QuoteOption, check_quoting, parse_coins
 from p2p_aios.cli.job.result import describe_quota, quote_fields, tell_notes
 from p2p_aios.cli.job.train import train
-from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
+from p2p_aios.cli.model.options import (
+    InputColumnsOption,
+    ModelPositiveOption,
+    ModelThresholdOption,
+    split_columns,
+)
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, is_confirmed, unlock
 from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
@@ -52,8 +57,8 @@ class BatchFlags:
         typer.Option(
             "--model",
             metavar="MODEL",
-            help="A folder, or OWNER/NAME of Hugging Face. For chats also a GGUF file, or "
-            "OWNER/NAME:TYPE.",
+            help="A folder, or OWNER/NAME of Hugging Face. For predictions also an ONNX file. For "
+            "chats also a GGUF file, or OWNER/NAME:TYPE.",
         ),
     ]
     out: Annotated[str, typer.Option("--out", "-o", metavar="FILE", help="A file, or s3://….")]
@@ -98,10 +103,20 @@ def _make_command(task: str, entry: TaskEntry) -> Callable[..., None]:
         escapes: FormulasOption = True,
         positive: ModelPositiveOption = None,
         threshold: ModelThresholdOption = None,
+        columns: InputColumnsOption = None,
     ) -> None:
         rule = {"positive": positive, "threshold": None if threshold is None else repr(threshold)}
         keep, table = tuple(kept or ()), reading.options()
-        _run(task, flags, secrecy, keep=keep, table=table, escapes_formulas=escapes, **rule)
+        _run(
+            task,
+            flags,
+            secrecy,
+            keep=keep,
+            table=table,
+            escapes_formulas=escapes,
+            columns=split_columns(columns),
+            **rule,
+        )
 
     def plain(flags: BatchFlags, secrecy: ConfidentialFlags) -> None:
         _run(task, flags, secrecy)

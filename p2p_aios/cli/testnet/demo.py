@@ -85,8 +85,8 @@ def demo(
     aios testnet demo --govern --census adult
     aios testnet demo --keep && aios testnet status
     """
-    from compute.contributor.offering import WARM_UP
     from p2p_aios.cli.shell.console import TextConsole
+    from p2p_aios.system.process import WARM_UP
     from testnet.demo.api import DemoOptions, play_demo
 
     _check(flags)

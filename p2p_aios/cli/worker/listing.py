@@ -137,7 +137,9 @@ def _batch_cells(worker: WorkerView) -> dict[str, str]:
 
 def batches_text(worker: WorkerView) -> str:
     bases, names = worker.batches or NO_BASES, {base.id: base.title for base in worker.models}
-    models = (names.get(id, id.hex()[:16]) for id in bases.ids)
+    models = [names.get(id, id.hex()[:16]) for id in bases.ids]
+    if worker.brought_mib:
+        models.append(f"brought up to {worker.brought_mib} MiB")
     return ", ".join((TABLES_ONLY, *(f"{owner}/*" for owner in bases.owners), *models))
 
 

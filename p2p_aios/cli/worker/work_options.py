@@ -1,6 +1,6 @@
 """The options with which the owner of a worker says which work it takes."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -11,6 +11,7 @@ from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, CAPACITY_MAX,
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.bases import allowed_batches
 from p2p_aios.cli.worker.options import FeeMaxOption
+from p2p_aios.types.brought import BROUGHT_MIB_MAX
 
 if TYPE_CHECKING:
     from compute.contributor.api import BatchConsent
@@ -90,6 +91,15 @@ class BatchConsentOptions:
             "pretrained base are then allowed too; `tables` allows only those.",
         ),
     ] = None
+    brought_mib: Annotated[
+        int,
+        Option(
+            min=0,
+            max=BROUGHT_MIB_MAX,
+            help="Also run anybody's ONNX models and Hugging Face folders up to this size, which "
+            "come with their batches. It needs --allow-batch.",
+        ),
+    ] = 0
     threads: Annotated[
         int | None,
         Option(
@@ -114,7 +124,9 @@ class BatchConsentOptions:
 
         if self.allow_batch:
             bases = checked(allowed_batches)(self.allow_batch, parameters_max)
-            return BatchConsent(bases, self.threads)
+            return BatchConsent(replace(bases, brought_mib=self.brought_mib), self.threads)
+        if self.brought_mib:
+            raise typer.BadParameter("--brought-mib needs --allow-batch, such as `tables`")
         if self.threads:
             raise typer.BadParameter("--threads needs --allow-batch")
         return None

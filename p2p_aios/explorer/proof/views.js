@@ -202,6 +202,7 @@ async function viewWorker(state, worker, absences) {
     arithmetic: claims?.arithmetic ?? 1,
     engines: terms?.engines ?? [],
     price_min: terms?.price_min ?? "0",
+    brought_mib: terms?.brought_mib ?? 0,
     contact: confidential?.is_offered ? confidential.contact : null,
   };
 }

@@ -100,6 +100,8 @@ class FittingWorkers:
 
     def _offering(self, needs: PartNeeds, payment: Amount) -> int:
         able = self._running(needs.engine) if needs.engine else self._having(needs.arithmetic)
+        if needs.brought_mib:
+            able &= self._taking_brought(needs.brought_mib)
         barred = self._mask(needs.avoided)
         return able & self._accepting(needs.base) & self._taking(payment) & ~barred
 
@@ -125,6 +127,10 @@ class FittingWorkers:
     @cached_property
     def _asking(self) -> _MaskFrom:
         return _at_least(enumerate(terms.price_min for terms in self._terms))
+
+    @cached_property
+    def _taking_brought(self) -> _MaskFrom:
+        return _at_least(enumerate(terms.brought_mib for terms in self._terms))
 
     @cached_property
     def _listed(self) -> dict[str, list[tuple[int, EngineId]]]:

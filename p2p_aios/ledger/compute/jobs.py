@@ -20,8 +20,10 @@ from p2p_aios.ledger.compute.confidential.orders import (
     deliver_part,
 )
 from p2p_aios.ledger.compute.confidential.records import open_parts, open_parts_of
+from p2p_aios.ledger.compute.engines import check_auditors
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX, await_worker, close_job, refund_job
 from p2p_aios.ledger.compute.parts import (
+    brought_mib_of,
     check_part,
     envelope_of,
     part_of,
@@ -67,7 +69,8 @@ from p2p_aios.units import Address, Amount, Height, format_amount
 
 def check_order(state: State, params: Params, order: SubmitJob) -> None:
     """Raises Invalid: `window_too_long`, `cid_malformed`, `arguments_malformed`,
-    `surcharge_without_draw`, `kind_not_for_order`, and as `check_part` and `check_envelope`."""
+    `surcharge_without_draw`, `kind_not_for_order`, and as `check_part`, `check_envelope` and
+    `check_auditors`."""
     if order.kind is JobKind.STANDING:
         raise Invalid("kind_not_for_order", "only the chain itself gives out standing work")
     if order.surcharge and order.kind in (JobKind.TRAIN, JobKind.BATCH):
@@ -86,6 +89,8 @@ def check_order(state: State, params: Params, order: SubmitJob) -> None:
         check_part(state, order)
         if (envelope := envelope_of(order)) is not None:
             check_envelope(state, order, envelope)
+        elif brought_mib_of(order):
+            check_auditors(state, params, part_of(order).spec)
     elif order.arguments:
         try:
             cbor.decode(order.arguments)

@@ -71,7 +71,16 @@ def needs_of(order: SubmitJob) -> PartNeeds:
         return legacy_parts.needs_of(order.arguments)
     part = part_of(order)
     named = None if part.envelope is None else part.envelope.worker
-    return PartNeeds(part.spec.base, part.avoided, part.spec.engine, worker=named)
+    spec = part.spec
+    return PartNeeds(
+        spec.fetched_base, part.avoided, spec.engine, worker=named, brought_mib=spec.brought_mib
+    )
+
+
+def brought_mib_of(order: SubmitJob) -> int:
+    """Read the stated size of a job's brought model, or 0. Raises as `decode_part`."""
+    has_engine = order.kind is JobKind.BATCH and _names_engine(order.arguments)
+    return part_of(order).spec.brought_mib if has_engine else 0
 
 
 def drawn_rows(seed: Hash, rows: int) -> tuple[int, ...]:
@@ -90,6 +99,8 @@ def check_part(state: State, order: SubmitJob) -> None:
         return
     spec = part_of(order).spec
     check_engines((spec.engine,))
+    if spec.engine.is_brought != bool(spec.brought_mib):
+        raise Invalid("model_malformed", "a brought model must state its size, and no other may")
     if spec.base is not None:
         check_pretrained(spec.base, may_be_gguf=True)
     if not order.inputs or order.inputs[1:] != spec.blobs:

@@ -43,6 +43,7 @@ from p2p_aios.ledger.learning.bases import list_bases
 from p2p_aios.ledger.query import NoParameters, page, query
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
+from p2p_aios.types.brought import BroughtMib, quorum_mib
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.compute import (
     JobId,
@@ -109,6 +110,8 @@ class WorkerView:
     """The lowest payment for which it calculates a part of a batch or of a training."""
     contact: Annotated[WorkerContact | None, Since(5)] = None
     """Null if it takes no confidential parts."""
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """The largest brought model that it runs. 0: none."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -198,12 +201,15 @@ class BatchOffer:
     """Buyers of confidential parts draw workers by it."""
     unpaid: Annotated[Natural, Since(5)] = 0
     """Its assigned and delivered confidential parts. At 64, further ones wait."""
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """The largest brought model that it runs. 0: none."""
 
     def runs(self, spec: EngineSpec) -> bool:
-        """Tell whether it has the program for such parts, as `encode_part` writes them."""
+        """Tell whether it can and will run such parts, as `encode_part` writes them."""
         if (arithmetic := arithmetic_for(spec)) is not None:
             return self.arithmetic >= arithmetic
-        return any(engine.covers(spec.engine) for engine in self.engines)
+        is_listed = any(engine.covers(spec.engine) for engine in self.engines)
+        return is_listed and spec.brought_mib <= self.brought_mib
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,11 +219,14 @@ class BatchOffers:
     """Whether validators with more than 2/3 of the weight accept the base."""
     engines: Annotated[tuple[EngineId, ...], Size(0, ENGINES_MAX * SEATS_MAX), Since(5)] = ()
     """The newest engines that validators with more than 2/3 of the weight run with the base."""
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """The largest brought model that validators with more than 2/3 of the weight audit."""
 
     def audits(self, spec: EngineSpec) -> bool:
         """Tell whether enough validators audit such parts. Released work needs no listed engine."""
         is_listed = any(engine.covers(spec.engine) for engine in self.engines)
-        return self.is_audited and (is_listed or arithmetic_for(spec) is not None)
+        is_accepted = self.is_audited and spec.brought_mib <= self.brought_mib
+        return is_accepted and (is_listed or arithmetic_for(spec) is not None)
 
 
 def no_job(asked: GetJob) -> Invalid:
@@ -262,6 +271,7 @@ def get_offers(state: State, params: Params, asked: GetOffers) -> BatchOffers:
         tuple(_read_offer(state, worker, absences) for worker in workers),
         is_quorum(sum(member.weight for member in accepting), total),
         audited_engines(((member.engines, member.weight) for member in accepting), total),
+        quorum_mib(((member.brought_mib, member.weight) for member in accepting), total),
     )
 
 
@@ -283,6 +293,7 @@ def _read_offer(state: State, worker: Worker, absences: AbsentWorkers | None) ->
         view.contact,
         worker.bond,
         len(open_parts_of(state, worker.address)),
+        view.brought_mib,
     )
 
 
@@ -340,6 +351,7 @@ def view_worker(
         engines=terms.engines,
         price_min=terms.price_min,
         contact=contact,
+        brought_mib=terms.brought_mib,
     )
 
 

@@ -11,6 +11,7 @@ from p2p_aios.ledger.rotation import LastTurn
 from p2p_aios.ledger.schedule import Due, without_due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, table
+from p2p_aios.types.brought import BroughtMib
 from p2p_aios.types.compute import (
     ClaimedCount,
     DeclineReason,
@@ -147,6 +148,7 @@ class WorkerTerms:
 
     engines: ListedEngines
     price_min: Amount
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
 
 
 NO_TERMS: Final = WorkerTerms((), Amount(0))
@@ -162,6 +164,7 @@ class PartNeeds(NamedTuple):
     arithmetic: int = 1
     worker: Address | None = None
     """The one that a confidential part names."""
+    brought_mib: int = 0
 
 
 @dataclass(frozen=True, slots=True)

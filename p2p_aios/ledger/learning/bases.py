@@ -9,7 +9,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.lazy_dataclass import dataclass
-from p2p_aios.ledger.compute.engines import engines_of_validator
+from p2p_aios.ledger.compute.engines import listing_of
 from p2p_aios.ledger.environment import Environment, epoch_of
 from p2p_aios.ledger.query import NoParameters, query
 from p2p_aios.ledger.registry.records import (
@@ -22,6 +22,7 @@ from p2p_aios.ledger.registry.records import (
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import table
 from p2p_aios.params import Params
+from p2p_aios.types.brought import BroughtMib
 from p2p_aios.types.engines import ListedEngines
 from p2p_aios.types.pretrained import NO_BASES, AcceptBases, AcceptedBases
 from p2p_aios.types.views import Natural
@@ -44,6 +45,8 @@ class ValidatorBases:
     bases: AcceptedBases
     engines: Annotated[ListedEngines, Since(5)] = ()
     """Those with which it audits parts of batches."""
+    brought_mib: Annotated[BroughtMib, Since(5)] = 0
+    """The largest brought model that it audits. 0: none."""
 
 
 STATEMENTS: Final = table(b"\x37", BasesStatement)
@@ -82,12 +85,15 @@ def accept_bases(env: Environment, sender: Address, action: AcceptBases) -> None
 def list_bases(state: State, params: Params, _: NoParameters) -> tuple[ValidatorBases, ...]:
     """The pretrained models that each member of the committee accepts."""
     epoch = epoch_of(state.require(CHAIN).height, params)
+    members = state.require(COMMITTEES, epoch_key(epoch)).members
+    listings = [listing_of(state, member.address) for member in members]
     return tuple(
         ValidatorBases(
             member.address,
             member.weight,
             bases_of(state, member.address),
-            engines_of_validator(state, member.address),
+            listing.engines,
+            listing.brought_mib,
         )
-        for member in state.require(COMMITTEES, epoch_key(epoch)).members
+        for member, listing in zip(members, listings, strict=True)
     )

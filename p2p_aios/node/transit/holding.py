@@ -9,7 +9,6 @@ import trio
 from p2p_aios.errors import Unavailable
 from p2p_aios.node.transit.parts import NeededParts, TransitPart
 from p2p_aios.storage.transit import TransitClaim, TransitPurpose, TransitStore
-from p2p_aios.types.transit import HELD_BYTES_MAX
 from p2p_aios.units import Address, Cid
 
 GRACE_S: Final = 120.0
@@ -136,8 +135,9 @@ class HeldBlobs:
         former, self._buyers[claim] = self._buyers.get(claim, buyers), buyers
         if not buyers or former <= buyers or (size := self._store.sizes.get(claim.cid)) is None:
             return False
-        for heir in (_restore(part, claim.cid) for part in parts):
-            if self._store.refusal(heir, size, HELD_BYTES_MAX) is None:
+        for part in parts:
+            heir = _restore(part, claim.cid)
+            if self._store.refusal(heir, size, part.held_max) is None:
                 self._add(heir)
         return True
 

@@ -7,7 +7,7 @@ from typing import Final
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.confidential.records import accusation_of, check_of, contact_of
-from p2p_aios.ledger.compute.parts import envelope_of, part_of
+from p2p_aios.ledger.compute.parts import brought_mib_of, envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.lookup import list_open_jobs, read_committee
 from p2p_aios.ledger.state import State
@@ -17,6 +17,7 @@ from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.confidential import NOT_CHECKED, CheckStage, NodeAddress
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.trainings import is_training_part
+from p2p_aios.types.transit import HELD_BYTES_MAX
 from p2p_aios.units import Address, Cid, Hash, Height
 
 UNCOLLECTED_BLOCKS: Final = 172_800
@@ -37,6 +38,12 @@ class TransitPart:
     kept_until: Height | None
     """None while it is open."""
     is_training: bool = False
+    brought_mib: int = 0
+
+    @property
+    def held_max(self) -> int:
+        """The bytes that a node holds for its buyer."""
+        return HELD_BYTES_MAX + (self.brought_mib << 20)
 
     @property
     def blobs(self) -> tuple[Cid, ...]:
@@ -163,4 +170,5 @@ def _read_part(job: ComputeJob) -> TransitPart | None:
         None if job.receipt is None else job.receipt.output,
         Height(job.deadline + UNCOLLECTED_BLOCKS) if is_uncollected else None,
         is_training_part(part_of(job.order)),
+        brought_mib_of(job.order),
     )

@@ -30,7 +30,7 @@ from p2p_aios.storage.transit import TransitClaim, TransitPurpose, TransitStore
 from p2p_aios.system.refusal import attempting
 from p2p_aios.types.confidential import CheckStage, NodeAddress
 from p2p_aios.types.request import CHUNK_BYTES_MAX, BlobChunk, GetBlob
-from p2p_aios.types.transit import HELD_BYTES_MAX, PULL_S_MAX, TransitSender, TransitUpload
+from p2p_aios.types.transit import PULL_S_MAX, TransitSender, TransitUpload
 from p2p_aios.units import Address, Cid, Hash
 
 TICK_S: Final = 1.0
@@ -187,7 +187,7 @@ class TransitService:
         _require_named(part, cid)
         if part.output is None:
             return TransitClaim(cid, TransitPurpose.ORDER, account, part.id), sender.bytes_max
-        return TransitClaim(cid, TransitPurpose.EVIDENCE, account, part.id), 2 * HELD_BYTES_MAX
+        return TransitClaim(cid, TransitPurpose.EVIDENCE, account, part.id), 2 * part.held_max
 
     async def _find(self, part: TransitPart, cid: Cid, *, is_duty: bool) -> Path:
         _require_named(part, cid)
@@ -211,7 +211,7 @@ class TransitService:
                 return path
             if claim is not None:
                 with suppress(Unavailable, OSError), trio.CancelScope(shield=True):
-                    await self.held.keep(path, claim, path.stat().st_size, HELD_BYTES_MAX)
+                    await self.held.keep(path, claim, path.stat().st_size, part.held_max)
                     return self.store.path(cid)
             return path
 

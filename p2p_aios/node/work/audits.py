@@ -101,9 +101,11 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
     return repeated.answer
 
 
-async def hold_inputs(tools: Tools, inputs: Iterable[Cid]) -> int:
+async def hold_inputs(tools: Tools, inputs: Iterable[Cid], brought_mib: int = 0) -> int:
     """Fetch the inputs of a job into the store, as `gather_inputs`."""
-    return await gather_inputs(inputs, lambda cid, room: tools.blobs.hold(cid, room, JOBS_QUARTERS))
+    return await gather_inputs(
+        inputs, lambda cid, room: tools.blobs.hold(cid, room, JOBS_QUARTERS), brought_mib
+    )
 
 
 def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, JobAudit]]:

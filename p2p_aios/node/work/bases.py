@@ -1,7 +1,8 @@
 """Tells the chain which pretrained models this validator accepts, once it has them."""
 
 import logging
-from dataclasses import dataclass
+import os
+from dataclasses import dataclass, replace
 from typing import Final
 
 import trio
@@ -11,8 +12,9 @@ from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.learning.bases import bases_of, check_acceptance
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work.kinds import Tools
+from p2p_aios.system.process import WARM_UP
 from p2p_aios.types.learning_work import BasesOpened, OpenBases
-from p2p_aios.types.pretrained import AcceptBases, AcceptedBases
+from p2p_aios.types.pretrained import AcceptBases, AcceptedBases, AllowedBases
 from p2p_aios.units import Amount
 
 DOWNLOAD_S_MAX: Final = 3600.0
@@ -41,14 +43,25 @@ class BasesWork:
                 told, pause_s = str(fault), min(2 * pause_s, PAUSE_S_MAX)
             await trio.sleep(pause_s)
 
+    async def warm_up(self) -> None:
+        """Have the loops of brought models compiled, so that no audit spends its time on that."""
+        if (mib := self.tools.bases.brought_mib) and os.environ.get(WARM_UP) != "0":
+            try:
+                await self._ask_gateway(AllowedBases(brought_mib=mib))
+            except (Invalid, Unavailable) as fault:
+                log.warning("the warm-up for brought models has failed, as audits may: %s", fault)
+
     async def _open(self) -> AcceptedBases:
-        allowed, gateway = self.tools.bases, self.tools.gateway
+        allowed = self.tools.bases
         if not allowed.models:
             return allowed.of_owners
-        if gateway.is_configured:
+        log.info("getting the pretrained models %s", ", ".join(allowed.names))
+        return await self._ask_gateway(replace(allowed, brought_mib=0))
+
+    async def _ask_gateway(self, allowed: AllowedBases) -> AcceptedBases:
+        if (gateway := self.tools.gateway).is_configured:
             with trio.move_on_after(PAUSE_S_MAX):
                 await gateway.wait_up()
-        log.info("getting the pretrained models %s", ", ".join(allowed.names))
         asking = self.tools.calculator.ask(OpenBases(allowed), BasesOpened, None, DOWNLOAD_S_MAX)
         return (await asking).answer.bases
 

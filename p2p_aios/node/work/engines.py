@@ -11,12 +11,13 @@ import trio
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.activation.records import active_version
-from p2p_aios.ledger.compute.engines import check_listing, engines_of_validator
+from p2p_aios.ledger.compute.engines import check_listing, listing_of
 from p2p_aios.ledger.state import State
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.pool.transactions import TransactionPool
-from p2p_aios.types.engines import ListedEngines, ListEngines
+from p2p_aios.node.work.worker_duties import NO_SANDBOX, choose_listing
+from p2p_aios.types.engines import ListedEngines
 from p2p_aios.units import Amount
 
 log = logging.getLogger(__name__)
@@ -26,10 +27,17 @@ class EngineListing:
     """Keeps one validator's list on the chain equal to what its program has."""
 
     def __init__(
-        self, key: KeyPair, chain: Chain, transactions: TransactionPool, engines: ListedEngines
+        self,
+        key: KeyPair,
+        chain: Chain,
+        transactions: TransactionPool,
+        engines: ListedEngines,
+        brought_mib: int = 0,
     ) -> None:
         self._key, self._chain, self._transactions = key, chain, transactions
-        self._action = ListEngines(engines)
+        self._action = choose_listing(engines, brought_mib)
+        if self._action.brought_mib < brought_mib:
+            log.warning(NO_SANDBOX)
         self._moved = trio.Event()
 
     async def run(self, finality: Finality, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
@@ -62,7 +70,7 @@ class EngineListing:
         """Raises as `check_listing`."""
         with self._chain.state() as reader:
             state = State(reader)
-            is_listed = engines_of_validator(state, self._key.address) == self._action.engines
+            is_listed = listing_of(state, self._key.address) == self._action
             if is_listed or (active_version(state, "compute") or 1) < 5:
                 return False
             check_listing(state, self._key.address, self._action)

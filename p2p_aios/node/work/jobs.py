@@ -10,7 +10,7 @@ import trio
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.compute.chapter import COMPUTE_5
-from p2p_aios.ledger.compute.parts import envelope_of, part_of
+from p2p_aios.ledger.compute.parts import brought_mib_of, envelope_of, part_of
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.compute.workers import terms_of
 from p2p_aios.ledger.lookup import list_open_jobs, read_job
@@ -83,7 +83,7 @@ async def _hand_back(tools: Tools, duty: JobDuty, reason: DeclineReason) -> Hash
 
 async def _run(tools: Tools, duty: JobDuty, job: ComputeJob) -> Hash:
     order = job.order
-    await hold_inputs(tools, order.inputs)
+    await hold_inputs(tools, order.inputs, brought_mib_of(order))
     load = partial(tools.blobs.fetch, quarters=JOBS_QUARTERS)
     run = partial(order_job, duty, order)
     if order.kind is JobKind.STANDING:
@@ -92,6 +92,7 @@ async def _run(tools: Tools, duty: JobDuty, job: ComputeJob) -> Hash:
     inputs = Inputs(order.inputs, load)
     if order.kind is not JobKind.BATCH:
         return await tools.contributors.work(duty.worker, run, inputs)
+    sign = partial(tools.contributors.sign, duty.worker, run)
     batch = duty.worker, job.submitter, part_of(order).batch
     async with (
         tools.contributors.in_batch.take(batch),
@@ -100,7 +101,13 @@ async def _run(tools: Tools, duty: JobDuty, job: ComputeJob) -> Hash:
         while True:  # A part that outlasts a call goes on, and keeps its turn.
             _read_job(tools, duty)
             with trio.move_on_after(CALL_S):
-                return await tools.contributors.sign(duty.worker, run, inputs, CALL_S + 1)
+                if brought_mib_of(order):  # The worker may have the model from an earlier part.
+                    try:
+                        return await sign(Inputs(order.inputs[:1], load), CALL_S + 1)
+                    except Unavailable as fault:
+                        if not fault.has(Trait.GONE):
+                            raise
+                return await sign(inputs, CALL_S + 1)
 
 
 def _list_jobs(state: StateReader) -> Iterator[tuple[bytes, ComputeJob]]:

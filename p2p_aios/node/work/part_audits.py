@@ -25,6 +25,7 @@ from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
 from p2p_aios.types.audit import PartFinding
 from p2p_aios.types.batches import PART_BYTES_MAX, audited_rows
 from p2p_aios.types.compute import JobId
+from p2p_aios.types.engines import check_opt_in
 from p2p_aios.types.job_work import AuditPart, PartChecked
 from p2p_aios.types.workload import BYTE_WORK
 from p2p_aios.units import Cid, Hash, Height
@@ -117,7 +118,9 @@ def time_to_check_s(tools: Tools, deadline: Height) -> float:
 async def _check(
     tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudit, output: bytes | None
 ) -> PartFinding:
-    part, size = part_of(job.order), await hold_inputs(tools, job.order.inputs)
+    part = part_of(job.order)
+    check_opt_in(part.spec, tools.bases)
+    size = await hold_inputs(tools, job.order.inputs, part.spec.brought_mib)
     # From memory, because the store may be full, and the worker need not serve it again.
     shown = {} if output is None else {cid_of(output): output}
 

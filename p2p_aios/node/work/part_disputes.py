@@ -35,6 +35,7 @@ from p2p_aios.node.work.worker_duties import gather_inputs
 from p2p_aios.storage.objects.part_keys import open_disclosure
 from p2p_aios.types.audit import OUTPUT_LATE, PartFinding
 from p2p_aios.types.compute import JobId
+from p2p_aios.types.engines import check_opt_in
 from p2p_aios.types.job_work import CheckAccusation, PartChecked
 from p2p_aios.types.trainings import is_training_part
 from p2p_aios.types.workload import BYTE_WORK
@@ -135,9 +136,11 @@ async def _repeat_row(
 
     tools.calculator.prepare()
     part, output = part_of(job.order), audit.output
-    size = await hold(output) + await gather_inputs(job.order.inputs, hold)
+    check_opt_in(part.spec, tools.bases)
+    size = await hold(output) + await gather_inputs(job.order.inputs, hold, part.spec.brought_mib)
     is_long = is_training_part(part) or is_large(part.spec.base)
-    work = BYTE_WORK * size + (HEAVY_WORK if is_long or part.spec.base is not None else 0)
+    is_heavy = is_long or part.spec.base is not None or part.spec.brought_mib
+    work = BYTE_WORK * size + (HEAVY_WORK if is_heavy else 0)
     # The turns go by worker, because each costs a bond. Accounts of buyers cost nothing.
     async with tools.slots.take(audit.worker, work, is_long=is_long):
         time_s = int(max(1, trio.current_effective_deadline() - trio.current_time()))

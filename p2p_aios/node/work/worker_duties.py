@@ -13,7 +13,9 @@ from p2p_aios.ledger.compute.records import ComputeJob, JobStatus
 from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.ledger.learning.mask_groups import awaited_seats
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
+from p2p_aios.system.sandbox import callfilter
 from p2p_aios.types.compute import JobId, SubmitJob
+from p2p_aios.types.engines import ListedEngines, ListEngines, brought_inputs_max
 from p2p_aios.types.gateway import BLOB_BYTES_MAX, Terms
 from p2p_aios.types.job_work import RunJob, TrainingPart
 from p2p_aios.types.learning import Round, SubmitTask, TaskId, is_plain_training, task_documents
@@ -24,6 +26,7 @@ from p2p_aios.types.proof import StateProof
 from p2p_aios.types.workload import update_bytes_max
 from p2p_aios.units import Address, Cid
 
+NO_SANDBOX: Final = "brought models are not offered, because this machine has no sandbox for them"
 INPUT_BYTES_MAX: Final = 256 << 20
 """Most bytes of one job's inputs together: they are all in memory."""
 _MASK_PHASES: Final = {
@@ -117,19 +120,31 @@ def current_part(training: TrainingJob) -> TrainingPart:
     return TrainingPart(training.id, training.order.work, training.part, training.state)
 
 
-async def gather_inputs(inputs: Iterable[Cid], hold: Callable[[Cid, int], Awaitable[int]]) -> int:
-    """Get the inputs of a job within `INPUT_BYTES_MAX`. Returns their size.
+def choose_listing(engines: ListedEngines, brought_mib: int) -> ListEngines:
+    """Choose what a worker or validator offers. Brought models need its opt-in and a sandbox."""
+    if brought_mib and callfilter.is_available():
+        return ListEngines(engines, brought_mib)
+    return ListEngines(tuple(engine for engine in engines if not engine.is_brought))
+
+
+async def gather_inputs(
+    inputs: Iterable[Cid], hold: Callable[[Cid, int], Awaitable[int]], brought_mib: int = 0
+) -> int:
+    """Get the inputs of a job within `INPUT_BYTES_MAX`, or its stated size. Returns their size.
 
     A blob is fetched once, but counts as often as it is named, since the calculation copies it.
     hold: fetches one of at most so many bytes, unless it is here, and returns its size.
     Raises Invalid(`job_too_large`), and as `hold`.
     """
     sizes, total = dict[Cid, int](), 0
+    most = brought_inputs_max(brought_mib) if brought_mib else INPUT_BYTES_MAX
     for cid in inputs:
         if cid not in sizes:
-            sizes[cid] = await hold(cid, min(INPUT_BYTES_MAX - total, BLOB_BYTES_MAX))
-        if (total := total + sizes[cid]) > INPUT_BYTES_MAX:
-            raise Invalid("job_too_large", f"its inputs exceed {INPUT_BYTES_MAX >> 20} MiB")
+            # A blob beyond its room looks like a fault of the node, but a false size must be final.
+            room = BLOB_BYTES_MAX if brought_mib else min(most - total, BLOB_BYTES_MAX)
+            sizes[cid] = await hold(cid, room)
+        if (total := total + sizes[cid]) > most:
+            raise Invalid("job_too_large", f"its inputs exceed {most >> 20} MiB")
     return total
 
 

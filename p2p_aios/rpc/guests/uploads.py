@@ -21,7 +21,7 @@ from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcLimits
 from p2p_aios.rpc.guests.standing import GuestAccount, Standings
 from p2p_aios.types.retention import HOUR_S, UPLOAD_BYTES_MIN, Retention, UploadAllowance
-from p2p_aios.types.transit import HELD_BYTES_MAX, TransitSender
+from p2p_aios.types.transit import TransitSender
 from p2p_aios.units import Address
 
 ACCOUNT_QUARTERS: Final = 1
@@ -60,8 +60,8 @@ class UploadQuotas:
         return UploadAllowance(self._blob_bytes_max, room, hourly, left)
 
     def transit_sender(self, guest: GuestAccount) -> TransitSender:
-        """Say what a guest may hold of encrypted blobs. A lower hourly quota lowers that, too."""
-        return TransitSender(guest.address, min(HELD_BYTES_MAX, self._hourly[guest.is_bonded]))
+        """Say what a guest may hold of encrypted blobs: as much as it may upload in an hour."""
+        return TransitSender(guest.address, self._hourly[guest.is_bonded])
 
     @asynccontextmanager
     async def reserve(self, guest: GuestAccount, size: int) -> AsyncIterator[None]:

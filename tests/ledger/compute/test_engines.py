@@ -10,7 +10,7 @@ import pytest
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.compute.engines import audited_engines, engines_of_validator
+from p2p_aios.ledger.compute.engines import audited_engines, listing_of
 from p2p_aios.ledger.compute.fitting import FittingWorkers
 from p2p_aios.ledger.compute.parts import decode_part, encode_part, part_of
 from p2p_aios.ledger.compute.queries import GetOffers, get_offers, view_worker
@@ -221,7 +221,7 @@ def test_a_validator_lists_its_engines_for_free_but_seldom(monkeypatch):
     world = batch_world()
     assert world.do((ALICE, ListEngines((TOY,)))) == ("unknown_validator",)
     world.say(ListEngines((TOY,)), 0)
-    assert engines_of_validator(State(world.state), VALIDATORS[0].address) == (TOY,)
+    assert listing_of(State(world.state), VALIDATORS[0].address).engines == (TOY,)
     for count, code in enumerate(("engines_too_soon", "engines_unchanged", "engine_malformed")):
         with pytest.raises(Invalid, match=code):
             world.say(ListEngines((TOY,) * count), 0)

@@ -6,7 +6,7 @@ from dataclasses import replace
 import trio
 from trio.testing import wait_all_tasks_blocked, wait_all_threads_completed
 
-from p2p_aios.ledger.compute.engines import engines_of_validator
+from p2p_aios.ledger.compute.engines import listing_of
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work.engines import EngineListing
 from p2p_aios.solo.chain import open_solo
@@ -35,7 +35,7 @@ async def after_blocks(solo, count):
         await wait_all_tasks_blocked()
         sent += len((await solo.finalize()).block.transactions)
     with solo.chain.state() as state:
-        return engines_of_validator(State(state), VALIDATOR.address), sent
+        return listing_of(State(state), VALIDATOR.address).engines, sent
 
 
 async def test_only_a_changed_list_of_a_validator_is_sent(monkeypatch):

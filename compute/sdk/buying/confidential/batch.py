@@ -62,8 +62,9 @@ class ConfidentialBatch(ConfidentialOrders, BatchOrders):
         if not copies:
             return LimitForecast()
         model = sum(map(len, self.model.blobs))
-        check_size(self._journal, spool, copies, model, warn)
-        if model > (most := HELD_BYTES_MAX - self.choices.copies * PART_BYTES_MAX):
+        check_size(self._journal, spool, copies, self.model.spec, self.model.blobs, warn)
+        most = HELD_BYTES_MAX - self.choices.copies * PART_BYTES_MAX
+        if model > most and not self.model.spec.brought_mib:
             why = f"nodes pass on a model of at most {describe_bytes(most)}; use --local"
             raise Invalid("job_too_large", why)
         rows = sum(count * parts[number].rows for number, count in copies.items())

@@ -6,7 +6,7 @@ are sent again.
 
 import math
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -26,7 +26,7 @@ from compute.sdk.buying.signed import (
 )
 from compute.sdk.buying.watching import ChainWatch
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid, Trait, Unavailable, require
+from p2p_aios.errors import Invalid, Trait, Unavailable, first_error, require
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JobStatus
@@ -42,7 +42,7 @@ from p2p_aios.types.confidential import (
     CheckStage,
 )
 from p2p_aios.types.transaction import CheckedTransaction
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import Address, Cid, Hash
 
 FETCHES_MAX: Final = 8
 WORKER_FETCHES_MAX: Final = 2
@@ -51,6 +51,8 @@ UNSERVED_S: Final = 60.0
 """A demand can fine a worker, so its node first gets the time for a restart."""
 HURRY_BLOCKS: Final = CHECK_BLOCKS // 2
 """With so few left to dispute a part, the buyer waits for nothing else."""
+RENEWING_S: Final = 30.0
+"""A node keeps an upload for two minutes without an order, and a large model may take longer."""
 _WORKER_CHANGED: Final = ("worker_unfit",)
 _REFUNDS: Final = {OUTPUT_DOUBTED: OrderEnd.FOUND_WRONG, OUTPUT_WITHHELD: OrderEnd.WITHHELD}
 
@@ -81,6 +83,8 @@ class OrderDesk:
     """What it writes to the journal is stored together with the change of the order."""
     on_unserved: Callable[[Address, str], None]
     """Gets a worker whose output does not come, and a sentence about that."""
+    on_upload: Callable[[float], None] = lambda _share: None
+    """Gets the progress of the first order's inputs. Later ones find their model at the node."""
 
     def __post_init__(self) -> None:
         self.views: dict[Hash, JobView] = {}
@@ -90,6 +94,7 @@ class OrderDesk:
         self.is_cancelled = False
         """Whether somebody has cancelled an order during this run."""
         self._watch, self._height = ChainWatch(self.client), 0
+        self._has_uploaded = False
         self._wanted: set[Hash] = set()
         self._lacking: set[Hash] = set()
         self._fetching: dict[Hash, Address] = {}
@@ -131,7 +136,7 @@ class OrderDesk:
     ) -> bool:
         """Upload inputs, and send their order. False if worker or node have changed meanwhile.
 
-        Raises as `approve`, `transit.put` and `Client.send`.
+        blobs: the model, and then the rows. Raises as `approve`, `transit.put` and `Client.send`.
         """
         part, signings = part_of(action), list[Hash]()
         envelope = envelope_of(part)
@@ -148,8 +153,7 @@ class OrderDesk:
             self._wanted.add(signed.id)
 
         approve()
-        for blob in blobs:
-            await self.client.transit.put(blob)
+        await self._upload(dict(zip((*action.inputs[1:], action.inputs[0]), blobs, strict=True)))
         if await self.client.transit.node() != envelope.node:
             return False
         try:
@@ -229,6 +233,26 @@ class OrderDesk:
         self.withheld.discard(view.id)
         if self.book.orders[view.id].is_unchecked:
             self.book.keep_output(view.id, cid, blob)
+
+    async def _upload(self, blobs: Mapping[Cid, bytes]) -> None:
+        async def renew(cid: Cid) -> None:
+            while True:
+                await trio.sleep(RENEWING_S)
+                await self.client.transit.put(blobs[cid], cid=cid)
+
+        sent, total = 0, sum(map(len, blobs.values()))
+        try:
+            async with trio.open_nursery() as nursery:
+                for cid, blob in blobs.items():
+                    if not self._has_uploaded:
+                        self.on_upload(sent / total)
+                    await self.client.transit.put(blob, cid=cid)
+                    sent += len(blob)
+                    nursery.start_soon(renew, cid)
+                nursery.cancel_scope.cancel()
+        except BaseExceptionGroup as group:
+            raise first_error(group, KeyboardInterrupt, Exception) from None
+        self._has_uploaded = True
 
     def _is_overdue(self, view: JobView) -> bool:
         """Behind slow fetches, an output may never get the turn to fail before the chain pays."""

@@ -21,7 +21,7 @@ from compute.sdk.buying.confidential.plan import ConfidentialPlan
 from compute.sdk.buying.confidential.results import OrderResults
 from compute.sdk.buying.confidential.settling import OrderSettler, describe_verdict
 from compute.sdk.buying.offers import find_takers
-from compute.sdk.buying.orders import ANY_ROWS, ORDERS_MAX, cancelled_batch
+from compute.sdk.buying.orders import ANY_ROWS, JUDGING, ORDERS_MAX, cancelled_batch
 from compute.sdk.buying.outcomes import (
     FULL_STORE,
     describe_decline,
@@ -46,7 +46,7 @@ ACTIVE_MAX: Final = 4 * OPEN_MAX
 UNCONFIRMED_MAX: Final = 48
 """Orders that are in no block yet. They leave room at the node for payments and disputes."""
 TRANSIT_BYTES: Final = HELD_BYTES_MAX * 3 // 4
-"""For the model, the rows and the outputs of all open orders."""
+"""For the model, the rows and the outputs of all open orders. A brought model comes on top."""
 ORDERING_S: Final = 2.0
 """After so long a series of uploads, the results are collected."""
 OFFERS_PER_S: Final = 100
@@ -103,7 +103,13 @@ class ConfidentialOrders(ConfidentialPlan):
     @cached_property
     def _desk(self) -> OrderDesk:
         return OrderDesk(
-            self._client, self.book, self._block_s, self._make_inputs, self._hear, self._avoid
+            self._client,
+            self.book,
+            self._block_s,
+            self._make_inputs,
+            self._hear,
+            self._avoid,
+            self._show_upload,
         )
 
     @cached_property
@@ -115,7 +121,7 @@ class ConfidentialOrders(ConfidentialPlan):
         stages = {self._desk.stage_of(job) for job in self.book.active}
         is_disputed = stages & {CheckStage.ACCUSED, CheckStage.DEMANDED}
         is_held_up = is_disputed and None not in stages
-        return "waiting for the validators" if is_held_up else super().phase
+        return JUDGING if is_held_up else super().phase
 
     def count_unordered(self, number: int) -> int:
         return self._results.count_unordered(number)
@@ -224,7 +230,9 @@ class ConfidentialOrders(ConfidentialPlan):
         """Measure the open orders against the tightest of their limits. 1 is full."""
         if not (orders := self.book.list_open()):
             return 0
-        held = sum(order.held_bytes for order in orders) + sum(map(len, self.model.blobs))
+        held = sum(order.held_bytes for order in orders)
+        if not self.model.spec.brought_mib:
+            held += sum(map(len, self.model.blobs))
         parts = [self._journal.parts[n] for n in {it.number for it in orders if it.is_unchecked}]
         checking_ms = sum(it.work_ms * self._results.share_checked(it.rows) for it in parts)
         return max(

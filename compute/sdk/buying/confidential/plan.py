@@ -11,6 +11,7 @@ from compute.batch.encryption import EncryptedModel, encrypt_model
 from compute.sdk.buying.confidential.book import OrderBook
 from compute.sdk.buying.confidential.secrecy import read_job_key
 from compute.sdk.buying.confidential.terms import Confidentiality
+from compute.sdk.buying.offers import require_opt_ins
 from compute.sdk.buying.orders import AVOIDING_S, JobOrders
 from compute.sdk.buying.pacing import require_fit
 from p2p_aios.crypto.keys import format_address
@@ -19,6 +20,7 @@ from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
 from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.storage.transit import largest_share
 from p2p_aios.types.batches import PART_ROWS_MAX
+from p2p_aios.types.brought import BROUGHT_MIB_MAX
 from p2p_aios.types.compute import SubmitJob, WorkerCondition
 from p2p_aios.types.confidential import (
     GROUP_ROWS_MAX,
@@ -86,7 +88,7 @@ class ConfidentialPlan(JobOrders):
             return offers
         # Validators never calculate then, so they need neither the model nor its engine.
         engines = {engine for offer in offers.workers for engine in offer.engines}
-        return replace(offers, is_audited=True, engines=tuple(engines))
+        return replace(offers, is_audited=True, engines=tuple(engines), brought_mib=BROUGHT_MIB_MAX)
 
     async def find_workers(
         self, payment: int = 0, account: Address | None = None
@@ -95,6 +97,8 @@ class ConfidentialPlan(JobOrders):
         listed = {offer.address: offer for offer in offers.workers}
         misfits = {it: self._describe_misfit(it, listed.get(it), payment) for it in named or listed}
         fitting = tuple(listed[worker] for worker, misfit in misfits.items() if not misfit)
+        if misfits and not fitting:
+            require_opt_ins(offers, self._chosen.spec.brought_mib, self._chosen.title)
         if misfits:
             self._require_enough(len(fitting), misfits)
         for offer in fitting if named else ():
@@ -151,6 +155,8 @@ class ConfidentialPlan(JobOrders):
             return f"is not registered for batches of {self._chosen.title}"
         if offer.contact is None:
             return "takes no confidential parts until it and its node are upgraded"
+        if offer.brought_mib < (mib := self._chosen.spec.brought_mib):
+            return f"needs --brought-mib {mib} or more for this model"
         if not any(listed.covers(engine) for listed in offer.engines):
             return f"does not list the engine {engine.title}"
         if offer.cover < payment:

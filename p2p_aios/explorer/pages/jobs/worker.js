@@ -59,6 +59,7 @@ function Offer({ worker }) {
       ...(worker.kinds.includes("batch") ? [
         ["Models", listModels(worker.batches, worker.models)],
         ["Engines", listEngines(worker.engines)],
+        ["Brought models", worker.brought_mib ? `Up to ${worker.brought_mib} MiB` : "Takes none"],
         ["Confidential parts", worker.contact ? "Takes them, and reads their rows" : "Takes none"],
         ["Its node", worker.contact && html`<span class="breaks">${worker.contact.node}</span>`],
         ["Lowest price of a part", coinsIfAny(worker.price_min ?? "0") ?? "None stated"],

@@ -1,0 +1,193 @@
+"""An ONNX model travels with its batch, to the workers and validators that have opted in."""
+
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
+from unittest.mock import patch
+
+import numpy as np
+import onnx
+import pytest
+import trio
+
+from compute.batch.api import choose_model
+from compute.batch.calculating import open_engine
+from compute.contributor.api import BatchConsent
+from compute.contributor.standalone.inputs import InputFetcher
+from compute.sdk.batches import BatchTerms, DisputeOutcome
+from compute.sdk.buying.confidential import desk, draw
+from compute.sdk.buying.offers import require_opt_ins
+from compute.service.models import ServedModels
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.queries import GetOffers, get_offers
+from p2p_aios.sdk.transit import TransitCalls
+from p2p_aios.system.sandbox import callfilter
+from p2p_aios.types.pretrained import AllowedBases
+from tests.jobs.buying import account, alice, ask, check_run, patch_buyer, refusal, wait_until
+from tests.jobs.confidential import Purchase, terms_for
+from tests.jobs.network import job_network
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios")]
+
+JOB = ("predict", "numbers.csv", "lookup.onnx")
+COMMAND = ("job", "run", *JOB[:2], "--model", JOB[2])
+WEIGHTS = np.random.default_rng(0).random(300_000, np.float32)
+"""More than 1 MiB."""
+GRAPH = """<ir_version: 9, opset_import: ["": 20]>
+lookup (int64[N] place, int64[N] times) => (float[N] value) {
+    weight = Gather(weights, place)
+    copies = Expand(weight, times)
+    value = ReduceMax(copies)
+}"""
+SECRECY = pytest.mark.parametrize("flags", [(), ("--confidential",)])
+
+
+@pytest.fixture(scope="module")
+def net(tmp_path_factory):
+    root, model = tmp_path_factory.mktemp("brought"), onnx.parser.parse_model(GRAPH)
+    model.graph.initializer.append(onnx.numpy_helper.from_array(WEIGHTS, "weights"))
+    onnx.save(model, root / JOB[2])
+    (root / JOB[1]).write_text("place,times\n" + "".join(f"{row},2\n" for row in range(12)))
+    with job_network(root) as network:
+        yield network
+
+
+def accepting(mib):
+    return BatchConsent(AllowedBases(brought_mib=mib))
+
+
+def offers_of(net):
+    return ask(net, lambda client: client.read(get_offers, GetOffers()))
+
+
+def spying(owner, name):
+    return patch.object(owner, name, autospec=True, side_effect=getattr(owner, name))
+
+
+@pytest.mark.parametrize(
+    ("mib", "has_sandbox", "words"),
+    [(0, True, "no such model"), (2, False, "no such model"), (1, True, "at most 1 MiB")],
+)
+def test_a_model_that_no_worker_accepts_costs_nothing(net, aios, mib, has_sandbox, words):
+    before = account(net)
+    with (
+        patch.object(callfilter, "is_available", lambda: has_sandbox),
+        net.working(batches=accepting(mib)),
+    ):
+        (offer,) = offers_of(net).workers
+        assert any(engine.is_brought for engine in offer.engines) == (mib == 1)
+        for flags in (), ("--confidential",):
+            error = refusal(aios, *COMMAND, "-o", "none.csv", "--yes", *flags)
+            assert all(part in error for part in ("model_not_accepted", words, "--brought-mib 2"))
+    assert account(net).balance == before.balance
+
+
+def test_validators_need_the_opt_in_too(net):
+    task = choose_model("predict", JOB[2])
+    with pytest.raises(Invalid, match=r"audit at most 1 MiB.*compute\.brought_mib = 2"):
+        require_opt_ins(replace(offers_of(net), brought_mib=1), 2, task.title)
+    with pytest.raises(Invalid, match="model_not_accepted"):
+        open_engine(task.spec, task.blobs, AllowedBases())
+
+
+@SECRECY
+def test_a_false_size_is_handed_back_without_harm(net, aios, flags):
+    with (
+        net.working(batches=accepting(1)) as worker,
+        patch("compute.batch.task.count_brought_mib", lambda *_: 1),
+    ):
+        bond = worker.record.bond
+        error = refusal(aios, *COMMAND, "-o", f"false{len(flags)}.csv", "--yes", *flags)
+        assert "job_declined" in error
+        (offer,) = offers_of(net).workers
+        assert (offer.bond, offer.condition.name) == (bond, "READY")
+
+
+def test_a_callers_name_never_opens_a_path_of_the_node(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("owner/folder").mkdir(parents=True)
+    Path("owner/model.onnx").touch()
+    models = ServedModels(None, AllowedBases(("owner/*",)), tmp_path)
+    assert models.resolve_base("owner/name") == "owner/name"
+    for name in "owner/folder", "owner/model.onnx":
+        with pytest.raises(Invalid, match="unknown_model"):
+            models.resolve_base(name)
+
+
+class TestWithAnHonestWorker:
+    @pytest.fixture(scope="class", autouse=True)
+    def worker(self, net):
+        with net.working(batches=accepting(2)) as started:
+            yield started
+
+    def test_a_public_model_is_fetched_once_and_audited(self, net, aios, worker):
+        async def buy(batch, client):
+            batch.on_step = lambda step, _: phases.add(step)
+            return await batch.run(client, alice(net), terms, lambda *_: phases.add(batch.phase))
+
+        purchase, terms, phases = Purchase(net, "public.csv", JOB), BatchTerms(part_rows=2), set()
+        assert "publishes your model" in " ".join(purchase.quote(terms).readers)
+        pool = worker.agent.pool
+        with (
+            spying(InputFetcher, "download") as downloads,
+            patch.object(pool, "begin", wraps=pool.begin) as calls,
+        ):
+            summary = purchase.call(buy)
+        assert (summary.parts, summary.audited_parts) == (6, 6)
+        assert set(Counter(call.args[2] for call in downloads.mock_calls).values()) == {1}
+        assert sum(len(call.args[2]) > 1 for call in calls.mock_calls) <= worker.record.capacity
+        assert "uploading the model" in phases
+        values = np.genfromtxt("public.csv", np.float32, delimiter=",", names=True)["value"]
+        assert values.tolist() == WEIGHTS[:12].tolist()
+        aios("verify", "job", "public.csv", "--all")
+
+    def test_a_confidential_model_is_fetched_once_and_never_plain(self, net, aios):
+        with spying(TransitCalls, "fetch") as fetches, spying(TransitCalls, "put") as puts:
+            Purchase(net, "secret.csv", JOB).finish(terms_for(part_rows=2))
+        assert set(Counter(call.args[2] for call in fetches.mock_calls).values()) == {1}
+        largest = max((call.args[1] for call in puts.mock_calls), key=len)
+        assert len(largest) > WEIGHTS.nbytes
+        assert WEIGHTS[:8].tobytes() not in largest
+        aios("verify", "job", "secret.csv", "--all")
+
+    def test_a_slow_upload_renews_its_earlier_blobs(self, net, monkeypatch):
+        async def put_slowly(calls, blob, job=None, cid=None):
+            while len(blob) > WEIGHTS.nbytes and max(sent.values()) < 2:
+                await trio.sleep(0.01)
+            sent[cid] += 1
+            return await put(calls, blob, job, cid)
+
+        put, sent = TransitCalls.put, Counter()
+        monkeypatch.setattr(desk, "RENEWING_S", 0.01)
+        patch_buyer(monkeypatch, TransitCalls, "put", put_slowly)
+        assert Purchase(net, "slow.csv", JOB).finish(terms_for()).parts == 1
+
+    @SECRECY
+    def test_a_row_beyond_its_ceiling_has_one_error_everywhere(self, net, aios, worker, flags):
+        Path("costly.csv").write_text(f"place,times\n1,2\n2,{2**40}\n")
+        before, command = account(net), (*COMMAND[:3], "costly.csv", *COMMAND[4:])
+        out = f"costly{len(flags)}.csv"
+        summary = aios(*command, "-o", out, "--yes", "--part-rows", "1", *flags)
+        assert (summary["parts"], summary["audited_parts"]) == (2, 0 if flags else 2)
+        assert Path(out).read_text().count("row_too_costly") == 1
+        assert worker.has_bond
+        check_run(net, aios, command, summary, before)
+
+    def test_an_audit_catches_a_liar(self, net, aios, worker):
+        before = account(net)
+        with ThreadPoolExecutor() as pool, net.working() as liar, liar.lying(), worker.paused():
+            buying = pool.submit(aios, *COMMAND, "-o", "lied.csv", "--yes", "--part-rows", "3")
+            wait_until(lambda: not liar.has_bond or buying.done())
+        assert buying.result()["struck"] == [liar.name]
+        check_run(net, aios, COMMAND, buying.result(), before)
+
+    def test_a_dispute_catches_a_liar(self, net, monkeypatch):
+        def favour(offers):
+            return max(offers, key=lambda offer: offer.address == liar.key.address)
+
+        monkeypatch.setattr(draw, "draw_by_bond", favour)
+        with net.working() as liar, liar.lying():
+            summary = Purchase(net, "disputed.csv", JOB).finish(terms_for())
+            assert [dispute.outcome for dispute in summary.disputes] == [DisputeOutcome.STRUCK]
+            assert not liar.has_bond
