@@ -43,11 +43,22 @@ lookup (int64[N] place, int64[N] times) => (float[N] value) {
 SECRECY = pytest.mark.parametrize("flags", [(), ("--confidential",)])
 
 
+def write_model(path, weights):
+    model = onnx.parser.parse_model(GRAPH)
+    model.graph.initializer.append(onnx.numpy_helper.from_array(weights, "weights"))
+    onnx.save(model, path)
+
+
+@pytest.fixture(scope="class")
+def worker(net):
+    with net.working(batches=accepting(2)) as started:
+        yield started
+
+
 @pytest.fixture(scope="module")
 def net(tmp_path_factory):
-    root, model = tmp_path_factory.mktemp("brought"), onnx.parser.parse_model(GRAPH)
-    model.graph.initializer.append(onnx.numpy_helper.from_array(WEIGHTS, "weights"))
-    onnx.save(model, root / JOB[2])
+    root = tmp_path_factory.mktemp("brought")
+    write_model(root / JOB[2], WEIGHTS)
     (root / JOB[1]).write_text("place,times\n" + "".join(f"{row},2\n" for row in range(12)))
     with job_network(root) as network:
         yield network
@@ -115,18 +126,16 @@ def test_a_callers_name_never_opens_a_path_of_the_node(tmp_path, monkeypatch):
             models.resolve_base(name)
 
 
+@pytest.mark.usefixtures("worker")
 class TestWithAnHonestWorker:
-    @pytest.fixture(scope="class", autouse=True)
-    def worker(self, net):
-        with net.working(batches=accepting(2)) as started:
-            yield started
-
     def test_a_public_model_is_fetched_once_and_audited(self, net, aios, worker):
         async def buy(batch, client):
             batch.on_step = lambda step, _: phases.add(step)
             return await batch.run(client, alice(net), terms, lambda *_: phases.add(batch.phase))
 
-        purchase, terms, phases = Purchase(net, "public.csv", JOB), BatchTerms(part_rows=2), set()
+        write_model("unseen.onnx", -WEIGHTS)
+        purchase = Purchase(net, "public.csv", (*JOB[:2], "unseen.onnx"))
+        terms, phases = BatchTerms(part_rows=2), set()
         assert "publishes your model" in " ".join(purchase.quote(terms).readers)
         pool = worker.agent.pool
         with (
@@ -139,7 +148,7 @@ class TestWithAnHonestWorker:
         assert sum(len(call.args[2]) > 1 for call in calls.mock_calls) <= worker.record.capacity
         assert "uploading the model" in phases
         values = np.genfromtxt("public.csv", np.float32, delimiter=",", names=True)["value"]
-        assert values.tolist() == WEIGHTS[:12].tolist()
+        assert values.tolist() == (-WEIGHTS[:12]).tolist()
         aios("verify", "job", "public.csv", "--all")
 
     def test_a_confidential_model_is_fetched_once_and_never_plain(self, net, aios):
@@ -186,8 +195,14 @@ class TestWithAnHonestWorker:
         def favour(offers):
             return max(offers, key=lambda offer: offer.address == liar.key.address)
 
+        # A row and a result of nearly the largest size.
+        graph = '<ir_version: 9, opset_import: ["": 20]> '
+        graph += "g (float[N,M] x) => (float[N,M] y) {y = Neg(x)}"
+        onnx.save(onnx.parser.parse_model(graph), "wide.onnx")
+        np.savez("wide.npz", x=np.resize(WEIGHTS, (1, 1_150_000)))
+        purchase = Purchase(net, "wide.parquet", ("predict", "wide.npz", "wide.onnx"))
         monkeypatch.setattr(draw, "draw_by_bond", favour)
         with net.working() as liar, liar.lying():
-            summary = Purchase(net, "disputed.csv", JOB).finish(terms_for())
+            summary = purchase.finish(terms_for())
             assert [dispute.outcome for dispute in summary.disputes] == [DisputeOutcome.STRUCK]
             assert not liar.has_bond

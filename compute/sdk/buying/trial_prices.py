@@ -106,7 +106,7 @@ async def find_trainers(
     offers = await client.read(get_offers, GetOffers(base))
     title = base.title if base else "tables"
     if base and named and not base.name:
-        title = f"{Path(named).name or named} ({title})"
+        title = Path(named).name or named
     workers = [
         offer
         for offer in offers.workers

@@ -183,7 +183,7 @@ function viewValidator(validator, members) {
 
 async function viewStatements(state, { address, weight }) {
   const [accepted, listed] = await Promise.all(["BasesStatement", "EnginesStatement"].map((kind) => state.get(kind, parseAddress(address))));
-  return { validator: address, weight, bases: accepted?.bases ?? NO_BASES, engines: listed?.engines ?? [] };
+  return { validator: address, weight, bases: accepted?.bases ?? NO_BASES, engines: listed?.engines ?? [], brought_mib: listed?.brought_mib ?? 0 };
 }
 
 async function viewWorker(state, worker, absences) {
