@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, ClassVar, Self
 
 from compute.answers.skills import ModelSkill
 from compute.engines import (
@@ -73,6 +73,9 @@ class OpenedModel(ABC):
     """From which it was opened. No output may replace them."""
     label: str = ""
     """The column that it predicts, if its files tell that."""
+
+    runs_as_opened: ClassVar[bool] = False
+    """Whether its owner's machine skips `load`, which would only add a sandbox and a copy."""
 
     @classmethod
     @abstractmethod

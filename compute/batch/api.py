@@ -15,6 +15,7 @@ from compute.batch.columns import (
 )
 from compute.batch.entries import read_entries, without_message
 from compute.batch.files import (
+    answer_own,
     check_output,
     pair_blocks,
     read_blocks,

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from compute.batch.blocks import InputRow, RowBlock
+from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
 from compute.batch.sequences import PieceReader
@@ -46,6 +47,14 @@ def read_rows(
     for block in read_blocks(source, task, options, on_note):
         yield from block.rows(first)
         first += len(block)
+
+
+def answer_own(task: RowTask, rows: Sequence[bytes]) -> Sequence[RowResult]:
+    """Calculate rows with a model that this machine has opened. Raises as `answer_rows`."""
+    if not task.model.runs_as_opened:
+        return answer_rows(task.spec, task.blobs, rows, None)
+    task.load()
+    return task.answer(rows)
 
 
 def pair_blocks(

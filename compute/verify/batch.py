@@ -27,6 +27,7 @@ from compute.batch.api import (
     ReadingOptions,
     RowBlock,
     RowTask,
+    answer_own,
     compare_downloads,
     following_passes,
     join_pieces,
@@ -43,7 +44,6 @@ from compute.batch.api import (
     without_message,
     write_blocks,
 )
-from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult
 from compute.verify.batch_parts import CheckEnded, PartProver, ProvenPart
 from p2p_aios.errors import Invalid, Unavailable, require
@@ -325,7 +325,7 @@ class _OutputCheck:
         pieces = []
         for start in range(0, len(questions), self._step):
             some = questions[start : start + self._step]
-            pieces.append(answer_rows(self.task.spec, self.task.blobs, some, None))
+            pieces.append(answer_own(self.task, some))
             self._reach(numbers[start + len(some) - 1])
         self.outcome.repeated += len(questions)
         return join_pieces(pieces)

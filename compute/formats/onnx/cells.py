@@ -11,6 +11,7 @@ from compute.exact.graph.form import Tensor
 from compute.features.api import naming_cell, read_values, transform
 from compute.features.cells import as_text, value_key
 from compute.features.document import DateFeature, NumberFeature, TextFeature
+from compute.formats.onnx.matching import lacking_columns
 from compute.formats.onnx.rows import encode_cells, encode_single
 from compute.formats.onnx.values import describe_range, fit_shape, narrow, read_value
 from compute.formats.trained.cells import SentColumn
@@ -38,7 +39,10 @@ class InputReader:
     def read(
         self, table: ScannedTable, part: pa.Table, start: int, errors: RowErrors
     ) -> list[pa.Array]:
-        """Make its cells for a slice that begins at `start`. Raises Invalid(`cell_unfit`)."""
+        """Make its cells for a slice that begins at `start`.
+
+        Raises Invalid: `cell_unfit`, `column_missing`.
+        """
         own, first, features = self._input, part[self.names[0]], self._model.features
         if features and isinstance(self._feature, TextFeature):
             alone = replace(features, features=(self._feature,))
@@ -46,6 +50,8 @@ class InputReader:
             return encode_cells(words[:, np.newaxis])
         if len(self.names) == 1 and pa.types.is_nested(first.type):
             return self._read_lists(first, errors)
+        if len(self.names) == 1 and own.size > 1:
+            raise lacking_columns([own], [name for name in table.types if name])
         shape, columns = fit_shape(own, (len(self.names),)), list[Any]()
         for name in self.names:
             with naming_cell(name, start):

@@ -159,6 +159,8 @@ def _read_tokens(
         *(own.size for own in inputs),
     ]
     context = min(filter(None, lengths), default=_USUAL_CONTEXT)
+    if not isinstance(config.get("model_type"), str):  # Its owner wrote it, only for the classes.
+        files = {name: path for name, path in files.items() if name != CONFIG}
     coder = TextCoder(files, _count(config.get("vocab_size")) or 1 << 31)
     return TextTokens(coder, inputs, context, _count(config.get("pad_token_id")))
 

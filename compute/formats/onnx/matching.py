@@ -44,7 +44,7 @@ def match_columns(
         span = quoted(guess[0]) + (f" to {quoted(guess[-1])}" if guess[1:] else "")
         notes.append(f"the model's input {quoted(lacking[0].name)} gets {span}; see --columns")
     elif lacking:
-        raise _missing(lacking, header.column_names)
+        raise lacking_columns(lacking, header.column_names)
     return [found[own] for own in inputs]
 
 
@@ -112,7 +112,8 @@ def _describe(inputs: Sequence[GraphInput]) -> str:
     return ", ".join(told) + (", …" if len(inputs) > len(told) else "")
 
 
-def _missing(lacking: Sequence[GraphInput], names: Sequence[str]) -> Invalid:
+def lacking_columns(lacking: Sequence[GraphInput], names: Sequence[str]) -> Invalid:
+    """Make the error for inputs that a table with these names cannot fill."""
     absent = [own.name for own in lacking]
     why = f"the table has no column {listed(absent)}; rename yours, or name them with --columns"
     if "input_ids" in absent:
@@ -122,4 +123,6 @@ def _missing(lacking: Sequence[GraphInput], names: Sequence[str]) -> Invalid:
             f"the model takes {_describe(lacking)}; list the columns in the order of its training "
             f"with --columns, number them from {quoted(wide[0].name + '_0')}, or give an .npz file"
         )
+        if len(axes := wide[0].axes or ()) > 1 and axes[0] != 1:
+            why += f"; if {axes[0]} is a number of rows, export the model with one row instead"
     return Invalid("column_missing", f"{why}; the table has {listed(names)}", columns=absent)

@@ -56,6 +56,8 @@ class OnnxModel(OpenedModel):
     beside: "Companions | None" = field(default=None, repr=False)
     """Only a model that was opened has these two."""
 
+    runs_as_opened = True
+
     @classmethod
     def recognizes(cls, name: str) -> bool:
         """It also takes a pickle and the like, so that `open` says how to export it."""
@@ -113,9 +115,11 @@ class OnnxModel(OpenedModel):
         return cls(blobs=blobs, document=document, terms=terms).with_terms(terms)
 
     def with_terms(self, terms: RowTerms) -> Self:
-        return replace(
-            self, terms=terms, settings=schema.encode(terms), row_work=max(terms.work, ROW_WORK_MIN)
-        )
+        work = max(terms.work, ROW_WORK_MIN)
+        model = replace(self, terms=terms, settings=schema.encode(terms), row_work=work)
+        if "program" in vars(self):  # It takes any ceiling, and need not be loaded again.
+            vars(model)["program"] = self.program
+        return model
 
     def with_ceiling(self, ceiling: Cost) -> Self:
         return self.with_terms(replace(self.terms, **ceiling._asdict()))
