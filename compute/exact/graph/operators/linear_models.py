@@ -9,14 +9,9 @@ from compute.exact.graph import doubles
 from compute.exact.graph.calls import Call
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.meter import CALL_WORK, PRODUCT_WORK, check
+from compute.exact.graph.operands import charge_functions
 from compute.exact.graph.registry import Flag, Numbers, Singles, Texts, operator
-from compute.exact.graph.tables.lists import (
-    Longs,
-    check_lists,
-    check_range,
-    check_supported,
-    one_of,
-)
+from compute.exact.graph.tables.lists import Longs, check_lists, check_range, one_of
 from compute.exact.graph.tables.scores import (
     Transform,
     Vectors,
@@ -52,7 +47,7 @@ class LinearClassifier:
         del multi_class
         self._labels = one_of(classlabels_ints, classlabels_strings)
         why = "each of two or more classes needs its own coefficients and intercept"
-        check_supported(intercepts.size == len(self._labels) > 1, why)
+        check(intercepts.size == len(self._labels) > 1, why)
         self._vectors = Vectors(call, coefficients, intercepts.size)
         self._intercepts, self._transform = intercepts.ravel(), post_transform
 
@@ -92,7 +87,7 @@ class _Kernel:
         check(len(parameters) == 3, "a kernel has three parameters")
         self._gamma, self._offset, degree = parameters.tolist()
         why = f"the degree must be a whole number up to {_DEGREE_MAX}"
-        check_supported(kind != "POLY" or degree in range(_DEGREE_MAX + 1), why)
+        check(kind != "POLY" or degree in range(_DEGREE_MAX + 1), why)
         self._kind, self._vectors = kind, vectors
         self._degree = int(degree) if kind == "POLY" else 0
 
@@ -101,14 +96,14 @@ class _Kernel:
         y = measure(call, as_samples(x))
         if self._kind == "LINEAR":
             return y
-        _charge_function(call, y)
+        charge_functions(call, y.shape[1:])
         if self._kind == "RBF":
             return doubles.exp(-self._gamma * y)
         y = self._gamma * y + self._offset
         if self._kind == "SIGMOID":
             return doubles.tanh(y)
         call.make_like(y, self._degree * PRODUCT_WORK)
-        power = np.ones_like(y)
+        power: Tensor = np.ones_like(y)
         for _ in range(self._degree):
             power *= y
         return power
@@ -199,7 +194,7 @@ class SvmClassifier:
 
     def _probabilities(self, call: Call, scores: Tensor) -> Tensor:
         classes, shape = len(self._labels), scores.shape[:2]
-        _charge_function(call, scores)
+        charge_functions(call, scores.shape[1:])
         call.make((shape[1], classes, classes), 24, _ROUNDS_MAX * PRODUCT_WORK)
         shares = doubles.sigmoid(-(scores * self._slopes + self._offsets))
         wins = self._by_pairs(
@@ -212,11 +207,6 @@ class SvmClassifier:
         couple = loop if call.loops.IS_COMPILED else loop.py_func
         couple(as_matrix(q, np.float64).reshape(-1, classes, classes), p, np.empty(classes))
         return p.reshape(*shape, classes)
-
-
-def _charge_function(call: Call, x: Tensor) -> None:
-    call.make_like(x, doubles.FUNCTION_WORK, copies=8)
-    call.spend(doubles.FUNCTION_CALLS * CALL_WORK)
 
 
 @compiled

@@ -9,14 +9,7 @@ from compute.exact.graph.form import Tensor
 from compute.exact.graph.meter import OBJECT_WORK, check
 from compute.exact.graph.registry import Floats, Numbers, Octets, Singles, Texts, operator
 from compute.exact.graph.tables.forest import EQ, NUMBER_END, Branches, Forest, Votes
-from compute.exact.graph.tables.lists import (
-    Longs,
-    Lookup,
-    check_lists,
-    check_range,
-    check_supported,
-    one_of,
-)
+from compute.exact.graph.tables.lists import Longs, Lookup, check_lists, check_range, one_of
 from compute.exact.graph.tables.scores import Transform, best_labels, check_transform, transform
 
 _MODES: Final = np.array(
@@ -74,8 +67,8 @@ class TreeClassifier:
         self._labels = one_of(classlabels_int64s, classlabels_strings)
         self._base = one_of(base_values, base_values_as_tensor, default=_NO_BASE)
         targets = 1 if len(self._labels) == 2 else len(self._labels)
-        check_supported(len(self._labels) > 1, "a classifier needs two classes or more")
-        check_supported(
+        check(len(self._labels) > 1, "a classifier needs two classes or more")
+        check(
             targets > 1 or not (class_ids.any() or post_transform == "SOFTMAX"),
             "two classes run only with one score, which is that of the class 0, and no SOFTMAX",
         )
@@ -199,11 +192,12 @@ class TreeEnsemble:
         self._divisor = self._forest.trees if aggregate_function == 0 else 1
 
     def __call__(self, call: Call, x: Floats) -> Tensor:
-        return self._forest.sum(call, x) / self._divisor
+        scores: Tensor = self._forest.sum(call, x) / self._divisor
+        return scores
 
 
 def _check_base(base: Tensor, targets: int) -> None:
-    check_supported(base is _NO_BASE or len(base) == targets, "each score needs one base value")
+    check(base is _NO_BASE or len(base) == targets, "each score needs one base value")
 
 
 def _keys(trees: Tensor, ids: Tensor) -> Tensor:
@@ -231,7 +225,8 @@ def _number_nodes(
     def number(keys: Tensor) -> Tensor:
         places = lookup.find(call, keys[None])[0]
         check_range(places, len(numbers), "node")
-        return np.take(numbers, places)
+        found: Tensor = numbers[places]
+        return found
 
     branches = Branches(*(values[is_branch] for values in nodes._replace(modes=modes)))
     branches = branches._replace(
@@ -240,7 +235,7 @@ def _number_nodes(
     )
     is_root = np.diff(trees, prepend=-1) != 0
     is_together = np.diff(np.sort(trees[is_root], kind="stable")).all()
-    check_supported(is_together, "the nodes of each tree must stand together")
+    check(is_together, "the nodes of each tree must stand together")
     votes = votes._replace(leaves=number(votes.leaves) - count)
     # Older converters also give weights to branches, where they have no effect.
     votes = Votes(*(values[votes.leaves >= 0] for values in votes))

@@ -8,7 +8,6 @@ import numpy as np
 from compute.exact.graph.calls import Call
 from compute.exact.graph.form import TEXT, Tensor
 from compute.exact.graph.meter import CALL_WORK, OBJECT_WORK, check
-from p2p_aios.errors import Invalid
 
 Longs: TypeAlias = Annotated[Tensor, frozenset({np.dtype(np.int64)})]
 
@@ -16,12 +15,6 @@ MISS_WORK: Final = 800
 """Reading from memory that no cache holds."""
 COMPARING_WORK: Final = 8
 """For each character of two equal texts."""
-
-
-def check_supported(is_true: object, why: str) -> None:
-    """Refuse attributes that ONNX allows, but that do not run."""
-    if not is_true:
-        raise Invalid("graph_unsupported", why)
 
 
 def one_of(*lists: Tensor | None, default: Tensor | None = None) -> Tensor:

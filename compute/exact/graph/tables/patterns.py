@@ -9,8 +9,7 @@ from bisect import bisect
 from typing import Final, NamedTuple, TypeAlias
 
 from compute.exact.graph.calls import Call
-from compute.exact.graph.meter import OBJECT_WORK
-from compute.exact.graph.tables.lists import check_supported
+from compute.exact.graph.meter import OBJECT_WORK, check
 
 _Ranges: TypeAlias = list[tuple[int, int]]
 """Of code points, each without its end."""
@@ -155,4 +154,4 @@ def _merge(ranges: _Ranges) -> list[int]:
 
 
 def _require(is_true: bool) -> None:
-    check_supported(is_true, "only short patterns of characters, classes, groups and |*+? run")
+    check(is_true, "only short patterns of characters, classes, groups and |*+? run")

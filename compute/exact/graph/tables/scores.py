@@ -13,7 +13,6 @@ from compute.exact.graph import floats
 from compute.exact.graph.calls import Call
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.meter import CALL_WORK, PRODUCT_WORK, VALUE_WORK, check
-from compute.exact.graph.tables.lists import check_supported
 
 Transform: TypeAlias = Literal["NONE", "SOFTMAX", "LOGISTIC"]
 
@@ -34,7 +33,7 @@ def as_matrix(x: Tensor, dtype: type) -> Tensor:
 
 def check_transform(name: Transform, targets: int) -> None:
     """ONNX Runtime does not transform a single value as ONNX says."""
-    check_supported(name == "NONE" or targets > 1, f"{name} does not run for a single target")
+    check(name == "NONE" or targets > 1, f"{name} does not run for a single target")
 
 
 def transform(call: Call, name: Transform, scores: Tensor) -> Tensor:
