@@ -136,7 +136,8 @@ def write_photos():
     [
         ("ViT", {"size": 16}),
         ("ViT", {"size": {"height": 8, "width": 12}, "do_normalize": False}),
-        ("ConvNext", {"size": 16, "resample": 3, "image_std": [0.2, 0.3, 0.4]}),
+        ("ConvNext", {"size": 16, "crop_pct": 0.8, "resample": 3, "image_std": [0.2, 0.3, 0.4]}),
+        ("ConvNext", {"size": 16}),
         ("Detr", {"size": {"shortest_edge": 16, "longest_edge": 27}, "do_pad": True}),
         ("Bit", {"size": 18, "crop_size": 15}),
         ("CLIP", {"size": 12, "crop_size": 15}),

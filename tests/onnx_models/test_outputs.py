@@ -52,6 +52,15 @@ def test_config_json_names_the_classes_of_logits(config, column, value):
     assert predict(table("X_0,X_1", "1,2"))[column] == [value]
 
 
+def test_an_unnamed_output_is_logits_only_if_the_architecture_says_so():
+    graph, config = LOGITS.replace("logits", "linear"), {"id2label": {"0": "cat", "1": "dog"}}
+    save(graph, config=config)
+    assert predict(table("X_0,X_1", "1,2"))["score_dog"] == [2]
+    save(graph, config=config | {"architectures": ["ResNetForImageClassification"]})
+    assert predict("rows.csv")["probability_dog"] == [0.731059]
+    assert predict(table("X_0,X_1", "0.25,0.75"))["probability_dog"] == [0.75]
+
+
 def test_what_a_graph_finds_varies_by_row_also_after_the_samples():
     save("""(float[N,3] X) => (int64[K,2] error, float top)
         {at = NonZero(X) error = Transpose(at) top = ReduceMax<keepdims = 0>(X)}""")

@@ -159,8 +159,6 @@ def _read_tokens(
         *(own.size for own in inputs),
     ]
     context = min(filter(None, lengths), default=_USUAL_CONTEXT)
-    if not isinstance(config.get("model_type"), str):  # Its owner wrote it, only for the classes.
-        files = {name: path for name, path in files.items() if name != CONFIG}
     coder = TextCoder(files, _count(config.get("vocab_size")) or 1 << 31)
     return TextTokens(coder, inputs, context, _count(config.get("pad_token_id")))
 
@@ -180,7 +178,10 @@ def _find_classes(
             names = json.loads(imported.metadata.get("classes", ""))
     if not names and isinstance(labels := config.get("id2label"), dict) and problem != "regression":
         names = [labels.get(str(place), place) for place in range(len(labels))]
-        is_separate = problem == "multi_label_classification"
-        logits = ScoreKind.SEPARATE_LOGITS if is_separate else ScoreKind.LOGITS
+        is_named = any(own.name == "logits" for own in imported.outputs)
+        if problem == "multi_label_classification":
+            logits = ScoreKind.SEPARATE_LOGITS if is_named else ScoreKind.SCORES
+        elif is_named or "Classification" in str(config.get("architectures")):
+            logits = ScoreKind.LOGITS
     texts = [*map(str, names)] if isinstance(names, list) else []
     return tuple(number_repeats(texts)), logits

@@ -112,7 +112,7 @@ class GraphDocument:
     outputs: Annotated[tuple[GraphOutput, ...], Size(1, OUTPUTS_MAX)]
     classes: Annotated[tuple[_Name, ...], Size(0, CLASSES_MAX)] = ()
     logits: ScoreKind = ScoreKind.SCORES
-    """What config.json says of an output with the name `logits`."""
+    """What config.json says of scores that are no probabilities."""
     shades: Annotated[bytes, Size(0, SHADES_BYTES)] = b""
     """For images: the float32 that each value of each colour becomes."""
 

@@ -51,15 +51,15 @@ def find_layout(
         return y.dtype.kind == "f" and y.shape in ((len(classes),), (1, len(classes)))
 
     label = next((n for n, own in enumerate(seen) if all(map(is_label, own))), None)
-    scores = next((n for n, own in enumerate(seen) if all(map(are_scores, own))), None)
+    fitting = [n for n, own in enumerate(seen) if all(map(are_scores, own))]
+    scores = min(fitting, key=lambda n: document.outputs[n].name != "logits", default=None)
     if label is not None:
         forms[label] = LABEL_FORM
     if scores is not None:
         forms[scores] = OutputForm(forms[scores].type, len(classes))
-        if document.outputs[scores].name == "logits":
-            kind = document.logits
-        elif not samples or all(map(_are_probabilities, seen[scores])):
-            kind = ScoreKind.PROBABILITIES
+        are_logits = document.outputs[scores].name == "logits"
+        add_up = not samples or all(map(_are_probabilities, seen[scores]))
+        kind = ScoreKind.PROBABILITIES if add_up and not are_logits else document.logits
     return ResultLayout(tuple(forms), label, scores, kind)
 
 

@@ -157,17 +157,9 @@ class OnnxModel(OpenedModel):
         return fits and 0 < count * self.terms.work <= PART_WORK_MAX
 
     def list_skills(self) -> list[ModelSkill]:
-        from compute.formats.onnx.skill import OnnxSkill
+        from compute.formats.onnx.skill import make_skill
 
-        return [OnnxSkill(self)]
-
-    def prepare(self, input: Json) -> Json:
-        """Turn `{"text": …}` into tokens, if it has a tokenizer. Raises as `TextTokens.encode`."""
-        tokens = self.beside.tokens if self.beside else None
-        if tokens is None or not isinstance(text := input.get("text"), str):
-            return input
-        pairs = zip(tokens.inputs, tokens.encode([text])[0], strict=True)
-        return {own.name: x[0].tolist() for own, x in pairs}
+        return [make_skill(self)]
 
     def read_input(self, input: Json) -> list[Tensor]:
         """Check a question. Raises as `read_question`."""

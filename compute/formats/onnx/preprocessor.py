@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping
 from dataclasses import replace
+from decimal import Decimal
 from typing import Any, Final
 
 import numpy as np
@@ -67,8 +68,8 @@ def read_shaping(given: Mapping[str, Any], pixels: GraphInput) -> ImageShaping:
             shaping = replace(shaping, shortest=side, longest=_side(longest) if longest else 0)
         elif side >= _WARPED_SIDE:
             shaping = replace(shaping, size=(side, side))
-        elif isinstance(share := settings["crop_pct"], int | float) and 0.1 <= share <= 1:
-            shaping = replace(shaping, shortest=int(side / share), crop=(side, side))
+        elif isinstance(share := settings["crop_pct"], int | float | Decimal) and 0.1 <= share <= 1:
+            shaping = replace(shaping, shortest=int(side / float(share)), crop=(side, side))
         else:
             raise _malformed("crop_pct must be a number from 0.1 to 1")
     elif settings["do_resize"]:

@@ -58,6 +58,8 @@ def predict_here(model: str, file: Path, out: Path | None, options: "ReadingOpti
     from compute.planning.api import refuse_overwriting
     from compute.sdk.batches import open_batch
 
+    is_calculating = False
+
     def show_step(step: str, share: float) -> None:
         if not is_calculating:  # The output is written meanwhile.
             phases.show(step, share)
@@ -67,7 +69,6 @@ def predict_here(model: str, file: Path, out: Path | None, options: "ReadingOpti
         is_calculating = True
         phases.show("predicting", done / rows, f"{done:,} of {rows:,} rows")
 
-    is_calculating = False
     with ExitStack() as stack:
         output = stack.enter_context(open_output(out))
         draft = Path(stack.enter_context(TemporaryDirectory()), "predictions.csv")
