@@ -13,6 +13,8 @@ _T = TypeVar("_T")
 
 PREPARING_WORK: Final = 4 * VALUE_WORK
 """Laying out one weight for a loop."""
+_CACHED_VALUES: Final = 1 << 20
+"""In a larger tensor, each value may miss the processor's caches, and so costs a further pass."""
 
 
 @dataclass(slots=True)
@@ -34,7 +36,8 @@ class Call:
         """
         count = count_values(shape)
         self.meter.hold(count * item_bytes)
-        self.meter.spend(count * work + CALL_WORK)
+        missing = max(0, count - _CACHED_VALUES) * min(work, VALUE_WORK)
+        self.meter.spend(count * work + missing + CALL_WORK)
 
     def make_like(self, x: Tensor, work: int = VALUE_WORK, copies: int = 1) -> None:
         """Charge for arrays with the shape and the type of a tensor."""

@@ -24,7 +24,7 @@ def apply(call: Call, function: Function, x: Tensor) -> Tensor:
 def total(call: Call, x: Tensor, axes: Sequence[int]) -> Tensor:
     """Add up numbers along ascending axes of numpy, which stay with the length 1."""
     shape = [1 if axis in axes else length for axis, length in enumerate(x.shape)]
-    call.make_like(x, copies=2)
+    call.make_like(x, 2 * VALUE_WORK, copies=2)
     call.make(shape[1:], x.itemsize, LINE_WORK)
     others = [axis for axis in range(x.ndim) if axis not in axes]
     lines = x.transpose(*others, *axes).reshape(prod(shape), prod(x.shape[axis] for axis in axes))
