@@ -1,7 +1,13 @@
 """The front door for answering questions. It loads no tokenizer."""
 
 from compute.answers import tools
-from compute.answers.decisions import ODD_VALUES_SCHEMA, DecideSkill, list_odd_values
+from compute.answers.decisions import (
+    ODD_VALUES_SCHEMA,
+    DecideSkill,
+    class_fields,
+    describe_classes,
+    list_odd_values,
+)
 from compute.answers.engine import (
     WRITING,
     Engine,
@@ -16,12 +22,21 @@ from compute.answers.formats import (
     ModelUse,
     OpenedModel,
     cannot,
+    check_model_file,
     load_spec,
     open_model,
     recognize_format,
 )
 from compute.answers.json_schemas import read_schema
-from compute.answers.model_ids import claimed_base, is_transformer, open_claimed, unknown_format
+from compute.answers.model_ids import (
+    AGENT_FORMAT,
+    agent_model,
+    claimed_base,
+    is_transformer,
+    load_brought,
+    open_claimed,
+    unknown_format,
+)
 from compute.answers.narrowings import Narrowing, describe_narrowings
 from compute.answers.openai_chat import (
     CHAT_PARAMETERS,
@@ -49,7 +64,13 @@ from compute.answers.openai_tools import (
     tools_remark,
 )
 from compute.answers.opening import open_blobs
-from compute.answers.pictures import UPLOAD, PictureSkill, check_disputable, pixel_arguments
+from compute.answers.pictures import (
+    UPLOAD,
+    PictureSkill,
+    check_disputable,
+    picture_schema,
+    pixel_arguments,
+)
 from compute.answers.rankings import rank, read_top
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.selection import FieldSelection

@@ -7,15 +7,20 @@ id covers its format, too. So programs that lack the format still read the recei
 from dataclasses import replace
 from typing import Final
 
-from compute.answers.formats import ModelUse, OpenedModel, open_model, recognize_format
+from compute.answers.formats import ModelUse, OpenedModel, load_spec, open_model, recognize_format
 from compute.answers.skills import canonical
 from compute.engines import TRANSFORMER_FORMATS, VERSION_MAX, find_format
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
-from p2p_aios.types.pretrained import PretrainedBase
+from p2p_aios.types.agents import AgentModel
+from p2p_aios.types.brought import count_brought_mib
+from p2p_aios.types.engines import EngineId, EngineSpec
+from p2p_aios.types.pretrained import NONE_ALLOWED, PretrainedBase
 from p2p_aios.units import Hash
 
+AGENT_FORMAT: Final = "onnx"
+"""Only in this can an agent bring its model to a chain, because it has a meter and a sandbox."""
 _ID_TAG: Final = "aios/model"
 
 
@@ -24,6 +29,28 @@ def claimed_base(model: OpenedModel) -> PretrainedBase:
     if model.format in TRANSFORMER_FORMATS:
         return require(model.base, "a transformer has a base")
     return PretrainedBase("", _hash_model(model, model.version), 0)
+
+
+def agent_model(model: OpenedModel) -> AgentModel:
+    """Describe a model for the entry of an agent."""
+    engine = EngineId(f"predict/{model.format}", 1, model.version)
+    mib = count_brought_mib(model.format, model.blobs)
+    spec = EngineSpec(engine, model.settings, model.cids, brought_mib=mib)
+    return AgentModel(claimed_base(model).id, spec)
+
+
+def load_brought(brought: AgentModel, blobs: tuple[bytes, ...]) -> OpenedModel:
+    """Open the model of a stranger's agent. It will run in the sandbox.
+
+    Raises Invalid: `unknown_engine`, `agent_malformed`, and as `load_spec`.
+    """
+    engine = brought.spec.engine
+    if engine.format != AGENT_FORMAT or engine.format_version > find_format(engine.format).version:
+        raise Invalid("unknown_engine", "this program does not run the format of the agent's model")
+    model = load_spec(brought.spec, blobs, NONE_ALLOWED)
+    if agent_model(model) != brought:
+        raise Invalid("agent_malformed", "the agent's model has another id or size than it states")
+    return model
 
 
 def is_transformer(base: PretrainedBase | None) -> bool:

@@ -4,6 +4,7 @@ from base64 import b64encode
 from typing import Final
 
 from compute.answers.decisions import DecideSkill
+from compute.answers.formats import OpenedModel
 from compute.answers.skills import (
     PIXELS,
     Json,
@@ -32,10 +33,13 @@ def pixel_arguments(pixels: bytes) -> Json:
     return {PIXELS: b64encode(pixels).decode()}
 
 
-def check_disputable(model: TrainedModel, bytes_max: int) -> None:
+def check_disputable(model: TrainedModel | OpenedModel, bytes_max: int) -> None:
     """Raises Invalid(`answer_undisputable`) if it takes images, and their questions are longer."""
-    image = image_of(model.features)
-    if image and (size := len(canonical(pixel_arguments(bytes(width_of(image)))))) > bytes_max:
+    if isinstance(model, OpenedModel):
+        image = getattr(model.list_skills()[0], "image", None)
+    else:
+        image = image_of(model.features)
+    if image and (size := len(canonical(pixel_arguments(bytes(3 * image.side**2))))) > bytes_max:
         raise Invalid(
             "answer_undisputable",
             f"a question with {image.side} × {image.side} pixels has {size:,} bytes, but a dispute "
@@ -43,17 +47,21 @@ def check_disputable(model: TrainedModel, bytes_max: int) -> None:
         )
 
 
+def picture_schema(side: int) -> Json:
+    file = "A JPEG, PNG, TIFF, WebP, BMP or PPM file, in base64 or as a data: URL."
+    resized = "In place of a file: {0} × {0} pixels, row by row in RGB, in base64."
+    told = {UPLOAD: file, PIXELS: resized.format(side)}
+    return arguments_schema(
+        {name: {"type": "string", "description": text} for name, text in told.items()}, ()
+    )
+
+
 class PictureSkill(DecideSkill):
     def __init__(self, model: TrainedModel) -> None:
         super().__init__(model)
         self.image: ImageFeature = require(image_of(model.features), "its family takes images")
         self.description = self.description.replace("the features of one case", "an image")
-        file = "A JPEG, PNG, TIFF, WebP, BMP or PPM file, in base64 or as a data: URL."
-        resized = "In place of a file: {0} × {0} pixels, row by row in RGB, in base64."
-        told = {UPLOAD: file, PIXELS: resized.format(self.image.side)}
-        self.input_schema = arguments_schema(
-            {name: {"type": "string", "description": text} for name, text in told.items()}, ()
-        )
+        self.input_schema = picture_schema(self.image.side)
         self.output_schema = record(_without_reasons(self.output_schema["properties"]))
 
     def read(self, arguments: Json) -> Json:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from compute.answers.skills import GGUF_INPUT_BYTES_MAX, Json, canonical, encode_input
+from compute.answers.skills import GGUF_INPUT_BYTES_MAX, TOKENS, Json, canonical, encode_input
 from compute.exact import transformer
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
@@ -81,6 +81,11 @@ class AnswerReceipt:
     @property
     def question(self) -> ModelQuestion:
         return self.claim.question(encode_input(self.input, input_limit(self.claim.arithmetic)))
+
+    @property
+    def has_hub_tokens(self) -> bool:
+        """Whether the hub has made the model's input of a text. No validator repeats that."""
+        return self.claim.base is not None and TOKENS in self.input
 
     @property
     def dispute(self) -> DisputeAnswer:

@@ -25,6 +25,8 @@ SEED: Final = {"type": "integer", "minimum": 0, "maximum": NUMBER_MAX}
 TEXT: Final = {"type": "string"}
 FIRST_RULE: Final = EmbeddingRule(Pooling.MEAN, EMBEDDED_TOKENS_MAX, True)
 """Of a question or a model folder that names none."""
+TOKENS: Final = "text_tokens"
+"""Beside `text`, for a model whose tokenizer only the hub runs. They alone determine the output."""
 PIXELS: Final = "pixels"
 PIXELS_BYTES_MAX: Final = 3 << 19
 """Of an input that has only an image. Only up to `LONG_INPUT_BYTES_MAX` can it be disputed."""
@@ -40,7 +42,8 @@ class ReadQuestion:
 class ModelSkill(Protocol):
     """One thing that a model can be asked. Making it loads no pretrained weights.
 
-    An attribute `added` names the arguments and outputs that version 1 of answers lacks.
+    An attribute `added` names the arguments and outputs that version 1 of answers lacks. One that
+    takes images has `image`. With a method `tokenize`, a hub adds `TOKENS` before it calls `read`.
     """
 
     skill: Skill

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from compute.answers.receipts import AnswerReceipt, parse_receipt
-from compute.answers.skills import Json, canonical, parse_object
+from compute.answers.skills import TOKENS, Json, canonical, parse_object
 from compute.answers.tools import is_about_tools
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
@@ -208,6 +208,8 @@ def _was_asked(answer: AnswerReceipt, arguments: str) -> bool:
         return False
     if skill is Skill.CHAT:  # It may have its own tools.
         input = without_offer(input)
+    elif answer.has_hub_tokens:
+        input = {name: value for name, value in input.items() if name != TOKENS}
     try:
         asked = question_for(skill, parse_object(arguments, "the arguments"))
         return canonical(input) == canonical(DEFAULT_OPTIONS.get(skill, {}) | asked)

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
 from compute.cluster.computing import Compute, NamedWork
-from p2p_aios.types.answers import RepeatAnswer
+from p2p_aios.types.answers import RepeatAnswer, RepeatBrought
 from p2p_aios.types.gateway import (
     Answered,
     Call,
@@ -77,6 +77,7 @@ HANDLERS: Final[dict[type[WorkRequest], ClusterHandler]] = {
     RepeatPart: computed(NamedWork("compute.verify.training_audit:repeat_part")),
     CountGroups: computed(NamedWork("compute.verify.audits:answer_audit")),
     RepeatAnswer: computed(NamedWork("compute.verify.answers:repeat_answer")),
+    RepeatBrought: computed(NamedWork("compute.verify.answers:repeat_brought")),
 }
 WARM_UPS: Final = (NamedWork("compute.verify.panel:warm_up"),)
 """Done once in the process for computations, before the first request."""

@@ -13,7 +13,6 @@ from compute.answers.api import (
     WRITING,
     EngineStep,
     OpenedModel,
-    PictureSkill,
     claimed_base,
     describe_narrowings,
     is_transformer,
@@ -38,13 +37,12 @@ from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.export.descriptions import full_name, metrics_of
 from compute.export.manifest import ModelManifest
-from compute.features.document import ImageFeature
 from compute.hub.acting.loop import ToolLoop, refuse_callers_tools
 from compute.hub.acting.toolbox import Toolbox
 from compute.hub.batching import Batcher, BatchLimits, OnPiece, naming_input
 from compute.hub.cashier import Cashier
 from compute.hub.old_callers import check_addition, check_gguf
-from compute.hub.uploads import too_large, with_pixels
+from compute.hub.uploads import AgentImage, describe_image, too_large, with_pixels
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.hashing import sha256
@@ -95,6 +93,8 @@ class ServedModel:
     embedding: EmbeddingRule | None = None
     batcher_v1: Batcher | None = None
     """Of a pretrained model, for callers that can check only version 1 of the exact pass."""
+    registered_on: Hash = NO_CHAIN
+    """The chain of the agent that has brought it."""
 
     @cached_property
     def base(self) -> PretrainedBase | None:
@@ -123,7 +123,7 @@ class ServedModel:
 
     @property
     def chain(self) -> Hash:
-        return self.manifest.chain if self.manifest else NO_CHAIN
+        return self.manifest.chain if self.manifest else self.registered_on
 
     @property
     def weights(self) -> Cid:
@@ -140,8 +140,8 @@ class ServedModel:
         return next(iter(self.skills.values()))
 
     @property
-    def image(self) -> ImageFeature | None:
-        return skill.image if isinstance(skill := self.first_skill, PictureSkill) else None
+    def image(self) -> AgentImage | None:
+        return getattr(self.first_skill, "image", None)
 
     @property
     def number(self) -> int | None:
@@ -267,7 +267,9 @@ class HubAgent:
         return served.first_skill if skill is None else require_skill(served.skills, skill)
 
     async def read(self, skill: ModelSkill, given: Json) -> Json:
-        """`ModelSkill.read`, in a thread if it compiles a grammar."""
+        """`ModelSkill.read`, in a thread if it compiles a grammar or runs a tokenizer."""
+        if (tokenize := getattr(skill, "tokenize", None)) and "text" in given:
+            given = await trio.to_thread.run_sync(tokenize, given, limiter=self._readers)
         if skill.skill is Skill.CHAT and given.keys() & {"schema", "tools"}:
             return await trio.to_thread.run_sync(skill.read, given, limiter=self._readers)
         return skill.read(given)
@@ -315,7 +317,7 @@ class HubAgent:
                     elif skill is Skill.CHAT:
                         read.append(await self._read_chat(own, given, payment))
                     else:
-                        read.append(own.read(given))
+                        read.append(await self.read(own, given))
                     questions.append(self._question(served, skill, given, read[-1], payment))
                 if len(read) % INPUTS_AT_ONCE == 0:
                     await trio.lowlevel.checkpoint()
@@ -359,7 +361,7 @@ class HubAgent:
             "model": manifest and manifest.record and full_name(manifest.record),
             "base": served.base and schema.to_json(served.base),
             "embedding": served.embedding and schema.to_json(served.embedding),
-            "image": served.image and {"side": served.image.side, "window": served.image.window},
+            "image": served.image and describe_image(served.image),
             "weights": format_cid(served.weights),
             "decision_rule": rule and schema.to_json(rule),
             "metrics": metrics_of(manifest.best) if manifest else {},

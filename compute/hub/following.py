@@ -11,6 +11,7 @@ import trio
 
 from compute.answers.api import (
     ModelUse,
+    OpenedModel,
     check_disputable,
     open_model,
     recognize_format,
@@ -25,6 +26,7 @@ from compute.hub.agents import HubAgent, ServedModel
 from compute.hub.cashier import Cashier
 from compute.planning.api import OnWarning
 from compute.sdk.agents import listing_of, name_after
+from compute.sdk.brought_agents import find_brought
 from compute.sdk.models import prove_model
 from compute.sdk.naming import OwnKeys, channel_in, find_source
 from compute.verify.api import compare_manifest
@@ -139,21 +141,33 @@ async def fetch_agent(
 
 
 async def open_registered(
-    client: Client, view: AgentView, key: KeyPair, modules: Iterable[str] = ()
+    client: Client,
+    view: AgentView,
+    key: KeyPair,
+    modules: Iterable[str] = (),
+    copy: OpenedModel | None = None,
 ) -> HubAgent:
-    """Raises Invalid: `agent_ended`, `not_agent_owner`, `unknown_model`, and as `fetch_model`."""
+    """Open an agent of the chain. copy: as for `find_brought`.
+
+    Raises Invalid: `agent_ended`, `not_agent_owner`, `unknown_model`, and as `fetch_model` and
+    `find_brought`.
+    """
     entry = view.record
     check_serving(entry)
     if entry.owner != key.address:
         raise Invalid("not_agent_owner", f"agent {entry.number} belongs to another key")
-    if view.model is None:
+    if entry.spec.brought is not None:
+        model, (chain, _) = await find_brought(client, entry, copy), await client.chain()
+        served = ServedModel(model, None, None, view.height, registered_on=chain)
+    elif view.model is None:
         raise Invalid("unknown_model", f"the DAO's channel {entry.spec.channel} has no model now")
-    served = await fetch_served(client, view.model, modules)
-    served.height = view.height
+    else:
+        served = await fetch_served(client, view.model, modules)
+        served.height = view.height
     agent = HubAgent(entry.spec.name, key, served, entry=entry, channel=entry.spec.channel)
-    if entry.bond:
+    if entry.locked:
         agent.input_bytes_max = disputable_bytes(await client.params())
-        check_disputable(served.trained, agent.input_bytes_max)
+        check_disputable(served.model, agent.input_bytes_max)
     await _read_disputable(client, agent)
     return agent
 
@@ -212,11 +226,11 @@ class AgentFollower:
             agent.is_cut_off = True
             raise
         agent.is_cut_off = False
-        if number is None:
+        if number is None and agent.channel is not None:
             agent.is_withdrawn = True
             return
         old = served = agent.served
-        if number != old.number:
+        if number is not None and number != old.number:
             served = await fetch_served(self.client, number, old.trained.family.modules)
             await self.start(agent, served)
             log.info("%s answers with model %d from now on", agent.name, number)
@@ -232,7 +246,7 @@ class AgentFollower:
         served = agent.served
         if served.number == self._listed and (await self.client.status()).height < self._renewal:
             return
-        action = RenewAgent(entry.number, listing_of(served.trained, self.url))
+        action = RenewAgent(entry.number, listing_of(served.model, self.url))
         renewed = await self.client.send_and_wait(agent.key, action)
         view = await self.client.read(get_agent, GetAgent(entry.number))
         self._renewal = ((renewed.height or view.height) + view.record.alive_until) // 2

@@ -14,9 +14,11 @@ import trio
 from compute.answers.api import UPLOAD
 from compute.answers.skills import PIXELS, Json, malformed
 from compute.features.document import ImageFeature
+from compute.images.squares import ShapedSquare
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.sandbox.outside import SendPiece, ask_sandboxed
 
+AgentImage = ImageFeature | ShapedSquare
 UPLOAD_BYTES_MAX: Final = 33 << 20
 """Of a body with a file of 24 MiB."""
 UPLOAD_S_MAX: Final = 120
@@ -59,7 +61,14 @@ def too_large() -> Invalid:
     )
 
 
-async def with_pixels(image: ImageFeature, arguments: Json, lifted: bytes) -> Json:
+def describe_image(image: AgentImage) -> Json:
+    """Tell callers and the decoder how a file becomes pixels."""
+    if isinstance(image, ShapedSquare):
+        return image.to_json()
+    return {"side": image.side, "window": image.window}
+
+
+async def with_pixels(image: AgentImage, arguments: Json, lifted: bytes) -> Json:
     """The arguments with pixels in place of a file.
 
     Raises Invalid(`question_malformed`), and as `read_image` and `ask_sandboxed`.
@@ -75,7 +84,7 @@ async def with_pixels(image: ImageFeature, arguments: Json, lifted: bytes) -> Js
         raise malformed("the hub fetches no URL; send the image itself, as a data: URL", UPLOAD)
 
     async def feed(send: SendPiece) -> None:
-        await send(json.dumps([image.side, image.window]).encode())
+        await send(json.dumps(describe_image(image)).encode())
         await send(lifted if lifted and text == LIFTED else json.dumps(text).encode())
 
     _DECODERS.set(decoders := _DECODERS.get(trio.CapacityLimiter(DECODERS_MAX)))

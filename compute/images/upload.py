@@ -9,6 +9,7 @@ from PIL import Image, ImageCms, ImageOps  # noqa: F401
 
 from compute.images.decoding import read_image
 from compute.images.formats import ReaderVersion, format_of
+from compute.images.squares import read_square
 from p2p_aios.errors import Invalid
 from p2p_aios.system.sandbox.inside import ProcessLimits, ReadPiece, serve
 
@@ -16,8 +17,9 @@ LIMITS: Final = ProcessLimits(memory_bytes=2 << 30, processor_s=20)
 
 
 def decode_upload(read: ReadPiece) -> str:
-    """It reads side and window, and then a JSON text with base64, perhaps as a data: URL."""
-    side, window = json.loads(read())
+    """It reads how to resize, and then a JSON text with base64, perhaps as a data: URL."""
+    square = read_square(told := json.loads(read()))
+    side, window = (None, None) if square else (told["side"], told["window"])
     try:
         text = "".join(json.loads(read()).rpartition(",")[2].split())
         file = b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
@@ -28,7 +30,7 @@ def decode_upload(read: ReadPiece) -> str:
         how = "send a JPEG, or use `aios agent ask --image`, which decodes it on your machine"
         raise Invalid("image_unsupported", f"a hub decodes no HEIC; {how}")
     pixels = read_image(file, side, window and tuple(window), version=ReaderVersion.WITHOUT_HEIC)
-    return b64encode(pixels.tobytes()).decode()
+    return b64encode((square.shaping.apply(pixels) if square else pixels).tobytes()).decode()
 
 
 if __name__ == "__main__":

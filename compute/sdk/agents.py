@@ -11,7 +11,14 @@ from typing import Final
 
 import trio
 
-from compute.answers.api import check_disputable, kind_of, recognize_format, schemas_of, skills_of
+from compute.answers.api import (
+    OpenedModel,
+    check_disputable,
+    kind_of,
+    recognize_format,
+    schemas_of,
+    skills_of,
+)
 from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
 from compute.answers.skills import canonical, encode_input
 from compute.engines import DEFAULT_FORMAT
@@ -20,6 +27,7 @@ from compute.export.manifest import is_model_folder, read_manifest
 from compute.models.recipe import arithmetic_in
 from compute.planning.api import OnWarning, log
 from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
+from compute.sdk.brought_agents import check_brought, open_brought, publish_model
 from compute.sdk.hub_client import HubClient
 from compute.sdk.learning import check_accepted, share_accepting
 from compute.sdk.models import fetch_model
@@ -45,8 +53,8 @@ from p2p_aios.units import Address, Amount, Hash
 
 __all__ = [
     "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
-    "parse_receipt", "quote_dispute", "read_receipt", "recompute_answer", "verify_answer",
-    "verify_answer_offline", "verify_tools",
+    "parse_receipt", "publish_model", "quote_dispute", "read_receipt", "recompute_answer",
+    "verify_answer", "verify_answer_offline", "verify_tools",
 ]  # fmt: skip
 
 SEARCHED_MAX: Final = 2000
@@ -55,7 +63,7 @@ POLL_S: Final = 0.5
 NOTHING: Final = Amount(0)
 
 
-def listing_of(model: TrainedModel, endpoint: str) -> AgentListing:
+def listing_of(model: TrainedModel | OpenedModel, endpoint: str) -> AgentListing:
     """Raises Invalid(`url_malformed`)."""
     skills = skills_of(model)
     return AgentListing(parse_url(endpoint), kind_of(skills), sha256(canonical(schemas_of(skills))))
@@ -81,16 +89,17 @@ async def draft_agent(
 ) -> RegisterAgent:
     """The action that registers an agent. model: as for `find_model`; a channel is followed.
 
+    It can also be an ONNX model. For a bond, call `publish_model` before you send the action.
+
     Raises Invalid: `name_malformed`, `base_not_accepted`, `answer_undisputable`, `unknown_model`,
-    and as `find_model` and `fetch_model`.
+    and as `find_model`, `fetch_model` and `check_brought`.
     """
     format = None if is_model_folder(model) else recognize_format(model)
     if format not in (None, DEFAULT_FORMAT):
-        raise Invalid(
-            "unknown_model",
-            f"the chain has no models in the format {format}, so {model} cannot be registered, or "
-            "have a price or a bond; `aios agent serve` serves it without them",
-        )
+        path, opened = Path(model), open_brought(model)
+        check_name(name := name or name_after(path.stem if path.is_file() else path.resolve().name))
+        brought, listing = await check_brought(client, opened, bond), listing_of(opened, endpoint)
+        return RegisterAgent(name, None, None, price, bond, key.public_key, listing, brought)
     await require_chapter(client, NAME, 1, "an agent")
     record = await find_model(client, model, owner or key.address, on_warning=on_warning)
     channel = channel_in(model)
@@ -133,6 +142,8 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
     encode_input(receipt.input, LONG_INPUT_BYTES_MAX)  # Large images fit no transaction.
     if receipt.needs_new_rules:
         await require_chapter(client, NAME, receipt.chapter_version, "a dispute of this answer")
+    if (brought := view.record.spec.brought) is not None:
+        return dispute_price(await client.params(), brought), view.record.bond
     model = None
     with suppress(Invalid):
         model = await find_model(client, str(view.record.spec.model or claim.model or 0))

@@ -44,20 +44,18 @@ from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anc
 from compute.features.api import decode_features, read_features
 from compute.features.cells import CellUnfit
 from compute.features.document import FeaturesDocument
-from compute.sdk.answer_origins import AnswerOrigin, list_choices, read_origin
+from compute.sdk.agent_checks import compare_agent
+from compute.sdk.answer_origins import HUB_TOKENS, AnswerOrigin, list_choices, read_origin
+from compute.sdk.brought_agents import compare_tokens, is_brought
 from compute.verify.api import ModelTrace, TracedDataset, read_datasets
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.agents.disputes import disputable_bytes
 from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
-from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.ledger.fairness.report import FairnessReport
-from p2p_aios.ledger.governance.queries import GetChannel, get_channel
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.sdk import Client, Trusted
-from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import NO_CHAIN, Skill
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, is_exact
@@ -67,6 +65,7 @@ from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase, check_pretr
 SHOWN_CHARS_MAX: Final = 300
 _OF_QUESTION: Final = ("input", "output", "seed", "rules", "embedding")
 """The fields of a claim in which the receipts of one answer may differ."""
+_AGENT_UNCHECKED: Final = "without its chain, nothing shows that the signer is the registered agent"
 _RULE_UNCHECKED: Final = "only --recompute compares the rule of the embedding with the model's own"
 
 
@@ -133,12 +132,14 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
 
     Raises Invalid: `nothing_trusted`, `unknown_model`, `unknown_task`, `unknown_agent`.
     """
-    if receipt.claim.base is not None:
+    if receipt.claim.base is not None and not is_brought(receipt):
         return verify_answer_offline(receipt)
     if (await client.chain())[0] != receipt.signed.chain:
         return AnswerVerification(("the receipt is of another chain than this node",))
     if changes := find_changes(receipt):
         return AnswerVerification(changes)
+    if receipt.claim.base is not None:
+        return await _check_agent(client, receipt, _check_pretrained(receipt, receipt.claim.base))
     source = source_of(receipt)
     if isinstance(source, int):
         record, header = await client.prove(get_model, GetModel(source))
@@ -155,17 +156,16 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
         with suppress(Invalid, Unavailable):
             features = decode_features(await client.get_blob(proven.features, DOCUMENT_BYTES_MAX))
     verification = _check_remarks(_compare(receipt, proven, datasets, "client"), receipt, features)
+    return await _check_agent(client, receipt, verification)
+
+
+async def _check_agent(
+    client: Client, receipt: AnswerReceipt, verification: AnswerVerification
+) -> AnswerVerification:
     if receipt.claim.agent is None:
         return verification
     agent = await client.read(get_agent, GetAgent(receipt.claim.agent))
-    differences, notes = await _compare_agent(client, receipt, agent)
-    signed = [own for _, own in _model_answers(receipt)]
-    needed = max(own.chapter_version for own in signed)
-    if needed > 1 and agent.record.bond and not await follows_chapter(client, NAME, needed):
-        differences.append("the agent has a bond, but has signed what its chain cannot judge")
-    longest = max(len(own.question.input) for own in signed)
-    if agent.record.bond and longest > disputable_bytes(await client.params()):
-        notes.append("the input may be too long for a dispute on this chain")
+    differences, notes = await compare_agent(client, receipt, agent)
     return replace(
         verification,
         differences=(*verification.differences, *differences),
@@ -191,7 +191,8 @@ def verify_answer_offline(
             return AnswerVerification(
                 ("the receipt is not of a trained model, but of a pretrained one",)
             )
-        return _check_pretrained(receipt, receipt.claim.base)
+        verification = _check_pretrained(receipt, receipt.claim.base)
+        return replace(verification, notes=(_AGENT_UNCHECKED,) if is_brought(receipt) else ())
     if (
         folder is not None
         and is_model_folder(str(folder))
@@ -217,8 +218,7 @@ def verify_answer_offline(
     verification = _check_remarks(_compare(receipt, proven, (), trusts), receipt, features)
     if receipt.claim.agent is None:
         return verification
-    unchecked = "without its chain, nothing shows that the signer is the registered agent"
-    return replace(verification, notes=(*verification.notes, unchecked))
+    return replace(verification, notes=(*verification.notes, _AGENT_UNCHECKED))
 
 
 def recompute_answer(
@@ -304,15 +304,28 @@ def _recompute_file(
     if model is None:
         why = f"{file} is not the model that the receipt names"
         return replace(verification, differences=(*verification.differences, why))
+    return recompute_opened(verification, receipt, model)
+
+
+def recompute_opened(
+    verification: AnswerVerification, receipt: AnswerReceipt, model: OpenedModel
+) -> AnswerVerification:
+    """Calculate the answer again, with the model that the receipt names. Raises as `Engine`."""
+    if (differences := compare_tokens(receipt, model)) is not None:
+        chosen = tuple(own for own in verification.chosen_by_hub if own != HUB_TOKENS)
+        verification = replace(verification, chosen_by_hub=chosen)
+        if differences:  # It does not count as recomputed, because a dispute could not find this.
+            return replace(verification, differences=(*verification.differences, *differences))
     return _repeat(verification, receipt, model, model.embedding)
 
 
 def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVerification:
-    """No chain knows such a model, so its receipt may claim nothing of one."""
+    """No chain has a record of such a model. Only an agent that has brought it may name a chain."""
     claim, cid = receipt.claim, cid_of(base.id)
     check_pretrained(base, may_be_gguf=True)
-    is_bare = not (claim.agent or claim.model or claim.task or claim.height)
-    if not is_bare or (receipt.signed.chain, claim.weights, claim.features) != (NO_CHAIN, cid, cid):
+    is_bare = (claim.agent, claim.height, receipt.signed.chain) == (None, 0, NO_CHAIN)
+    named = claim.model, claim.task, claim.weights, claim.features
+    if not (is_bare or is_brought(receipt)) or named != (None, None, cid, cid):
         return AnswerVerification(("the receipt names both a pretrained model and another one",))
     if claim.arithmetic != 1 and not is_transformer(base):
         return AnswerVerification(("the receipt names an exact pass, but no transformer",))
@@ -454,28 +467,3 @@ def _compare(
         fairness,
         stated=record.stated if record else None,
     )
-
-
-async def _compare_agent(
-    client: Client, receipt: AnswerReceipt, agent: AgentView
-) -> tuple[list[str], list[str]]:
-    """Differences and notes."""
-    claim, spec, model = receipt.claim, agent.record.spec, agent.model
-    if (spec.public_key, spec.name) != (receipt.signed.signer, claim.name):
-        return [f"the signer is not agent {agent.record.number}"], []
-    if claim.model is None:
-        return ["the receipt names no model, as that of a registered agent must"], []
-    if spec.channel is not None and model != claim.model:
-        if claim.height > agent.height:
-            return [f"this is not the agent's model, and the node is only at {agent.height}"], []
-        try:
-            model = (
-                await client.read(get_agent, GetAgent(agent.record.number), claim.height)
-            ).model
-        except (Invalid, Unavailable):
-            name, channel = spec.channel, await client.read(get_channel, GetChannel(spec.channel))
-            why = f"this node and checkpoint cannot prove what dao/{name} had at that height"
-            if claim.model in channel.promoted:
-                return [], [f"the DAO has promoted this model, and another one since; {why}"]
-            return [f"the DAO has never promoted this model, or has taken it back; {why}"], []
-    return [] if model == claim.model else [f"the agent had to answer with model {model}"], []

@@ -6,6 +6,7 @@ so a true receipt can have an answer that the hub has dictated. Only its reader 
 
 from collections.abc import Iterator
 from dataclasses import dataclass, fields
+from typing import Final
 
 from compute.answers.api import (
     DEFAULT_OPTIONS,
@@ -23,6 +24,8 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import Skill
+
+HUB_TOKENS: Final = "the tokens of the text; with its tokenizer in --model, they are checked"
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +101,8 @@ def list_choices(receipt: AnswerReceipt) -> tuple[str, ...]:
     """Name by what the hub may have steered. No long text of the hub gets into these phrases."""
     options = dict.fromkeys(option for own in receipt.batch for option in _list_options(own))
     asked = [f"unless the caller has asked for it, {', '.join(options)}"] if options else []
-    return (*asked, *_list_step_choices(read_origin(receipt), ""))
+    tokens = [HUB_TOKENS] if any(own.has_hub_tokens for own in receipt.batch) else []
+    return (*asked, *tokens, *_list_step_choices(read_origin(receipt), ""))
 
 
 def _fields_of(origin: AnswerOrigin | StepOrigin) -> Json:

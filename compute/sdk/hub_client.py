@@ -32,7 +32,7 @@ from compute.answers.receipts import (
     AnswerReceipt,
     parse_receipt,
 )
-from compute.answers.skills import PIXELS_BYTES_MAX, Json, canonical, parse_object
+from compute.answers.skills import PIXELS, PIXELS_BYTES_MAX, TOKENS, Json, canonical, parse_object
 from compute.exact import transformer
 from compute.sdk.vouchers import (
     ANSWER_S_MAX,
@@ -129,7 +129,9 @@ class HubClient:
         Raises Invalid(`skill_missing`), and as `read_image`.
         """
         from compute.images.decoding import read_image
+        from compute.images.squares import read_square
 
+        source = file if isinstance(file, bytes) else Path(file)
         match (await self.describe(name)).get("image"):
             case None:
                 raise Invalid("skill_missing", "this agent takes no images")
@@ -137,9 +139,10 @@ class HubClient:
                 0 < 4 * side * abs(side) < PIXELS_BYTES_MAX
                 and (not window or window[0] < window[1])
             ):
-                source = file if isinstance(file, bytes) else Path(file)
                 pixels = read_image(source, side, window and (window[0], window[1]))
                 return pixel_arguments(pixels.tobytes())
+            case described if square := read_square(described):
+                return pixel_arguments(square.shaping.apply(read_image(source, None)).tobytes())
         raise _faulty("it describes its images wrongly")
 
     async def add_proofs(self, reply: HubReply) -> HubReply:
@@ -332,6 +335,13 @@ def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
     elif message is not None:
         with suppress(Invalid):
             given = parse_object(message, "the message")
+        if skill is Skill.DECIDE and receipt.claim.base and PIXELS not in input:
+            # A graph takes a plain message as its only text, whatever that is called.
+            texts = [value for name, value in input.items() if name != TOKENS]
+            if texts == [message]:
+                given = {}
+            elif not given or receipt.has_hub_tokens:
+                return False
     given |= asked["arguments"] or {}
     given = {name: value for name, value in given.items() if value is not None}
     if skill is Skill.CHAT:

@@ -3,6 +3,7 @@
 It loads all chapters, as every client does. Code that also runs without a node imports it late.
 """
 
+from p2p_aios.ledger.agents.disputes import trial_price
 from p2p_aios.ledger.agents.queries import AgentStatus, AgentView, GetDeposit, get_deposit
 from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving

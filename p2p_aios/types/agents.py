@@ -6,9 +6,11 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
+from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.event import Event, Payment
 from p2p_aios.types.governance import DAY_BLOCKS
 from p2p_aios.types.learning import ModelName, ModelNumber
@@ -48,6 +50,16 @@ class AgentListing:
 
 
 @dataclass(frozen=True, slots=True)
+class AgentModel:
+    """A model that the owner of an agent brings. Only for a bond must its blobs be public."""
+
+    id: Hash
+    """By which receipts name it."""
+    spec: EngineSpec
+    """As for a batch of predictions. Its settings have the ceiling of an answer."""
+
+
+@dataclass(frozen=True, slots=True)
 class RegisterAgent(Action, tag=144, since=2):
     """Its model, price and bond never change. The sender signs its receipts."""
 
@@ -62,6 +74,8 @@ class RegisterAgent(Action, tag=144, since=2):
     public_key: PublicKey
     """Of the sender."""
     listing: AgentListing
+    brought: Annotated[AgentModel | None, Since(5)] = None
+    """In place of a model of the chain. Its bond counts once the committee has loaded it."""
 
 
 @dataclass(frozen=True, slots=True)

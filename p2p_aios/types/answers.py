@@ -11,7 +11,7 @@ from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Version
-from p2p_aios.types.agents import AgentNumber
+from p2p_aios.types.agents import AgentModel, AgentNumber
 from p2p_aios.types.event import Event, Payment
 from p2p_aios.types.gateway import WorkAnswer, WorkRequest
 from p2p_aios.types.learning import METRIC_ONE, ModelName, ModelNumber, TaskId
@@ -34,6 +34,8 @@ NO_CHAIN: Final = Hash(bytes(32))
 """Stands for the chain in the receipts of a pretrained model."""
 REASONED_FEATURES_MAX: Final = 256
 """The reasons of a decision take one more row for each feature."""
+BROUGHT_WORK_MAX: Final = 1 << 39
+"""The highest ceiling of a brought model, in multiplications of a large product."""
 EncodedInput = Annotated[bytes, Size(1, INPUT_BYTES_MAX)]
 """Canonical JSON (RFC 8785)."""
 InputRest = Annotated[bytes, Size(0, LONG_INPUT_BYTES_MAX - INPUT_BYTES_MAX)]
@@ -207,12 +209,25 @@ class RepeatAnswer(WorkRequest, tag=64):
 
 
 @dataclass(frozen=True, slots=True)
+class RepeatBrought(WorkRequest, tag=65):
+    """As `RepeatAnswer`, for a model that an agent has brought. Inputs: its blobs."""
+
+    model: AgentModel
+    question: ModelQuestion | None
+    """None in a trial. Then the finding is the id of the model, if that loads."""
+    rest: InputRest = b""
+
+
+@dataclass(frozen=True, slots=True)
 class AnswerRepeated(WorkAnswer, tag=64):
     finding: AnswerFinding
 
 
-def answer_work(model: ModelSpec, question: ModelQuestion | None = None) -> int:
+def answer_work(model: ModelSpec | AgentModel, question: ModelQuestion | None = None) -> int:
     """Most work of a validator for one answer, in multiplications. By default, in version 1."""
+    if isinstance(model, AgentModel):
+        reading = BYTE_WORK * ((model.spec.brought_mib << 20) + LONG_INPUT_BYTES_MAX)
+        return BROUGHT_WORK_MAX // TRANSFORMER_SPEED + reading
     is_long, rule = question and question.version > 1, question and question.embedding
     if (base := pretrained_of(model)) is None:
         work = evaluation_work(model, 1 + min(model.layers[0], REASONED_FEATURES_MAX))

@@ -42,8 +42,13 @@ def signed(solo: Solo, claim: AnswerClaim, key=WORKER, **changes) -> AnswerRecei
 async def slash(solo: Solo, agent: int) -> Hash:
     """ALICE disputes an answer of an agent with model 1, and wins."""
     (id,) = await solo.act((ALICE, signed(solo, await claim_of(solo, agent)).dispute))
-    finding = AnswerFinding(ZERO_HASH)
+    await report(solo, id, ZERO_HASH)
+    return id
+
+
+async def report(solo: Solo, id: Hash, output: Hash) -> None:
+    """The only validator ends a dispute with this finding."""
+    finding = AnswerFinding(output)
     seal = answer_seal(solo.chain_id, id, solo.key.address, finding, id)
     for action in (SealDispute(id, seal), ReportDispute(id, finding, id)):
         await solo.act((solo.key, action))
-    return id

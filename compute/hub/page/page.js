@@ -32,8 +32,11 @@ async function* events(response) {
   }
 }
 
+const isNested = (schema) => schema.type === "array" && (schema.items.type ?? "array") === "array";
+
 function field(name, schema) {
   const choices = (schema.enum ?? schema.examples ?? []).flat().filter((choice) => choice !== null);
+  if (isNested(schema)) return make("label", {}, `${name}, as JSON`, make("textarea", { name, placeholder: schema.description ?? "" }));
   if (schema.type === "array") return make("label", {}, `${name}, separated by commas`, make("textarea", { name, placeholder: choices.join(", ") }));
   const list = `choices-${lists++}`;
   const input = make("input", { name, list, autocomplete: "off", placeholder: schema.default ?? schema.description ?? "" });
@@ -42,7 +45,19 @@ function field(name, schema) {
 
 const textField = (name) => make("label", {}, name, make("textarea", { name, required: "" }));
 
+/** The hub says what is wrong with a text. */
+function jsonOrText(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return text;
+  }
+}
+
+const shortened = (text) => (text.length > 200 ? `${text.slice(0, 200)} … (the receipt has all)` : text);
+
 function valueOf(text, schema) {
+  if (isNested(schema) || schema.type === "boolean") return jsonOrText(text);
   if (schema.type === "array") {
     return text.split(/[,\n]/).map((part) => part.trim()).filter(Boolean).map((part) => valueOf(part, schema.items));
   }
@@ -109,11 +124,13 @@ function shown(answer, agent) {
     output.finish_reason === "length" && make("p", { class: "fault" }, "The answer was cut off at its limit of tokens."),
     table("Calls of tools, and their results", receipt.steps?.map(stepRow)),
     table("Probabilities", output.classes?.map((own) => chance(own.class, own.probability))),
+    table("Outputs", Object.entries(output.outputs ?? {}).map(([name, value]) => [name, shortened(JSON.stringify(value, null, 1).replace(/\s+/g, " "))])),
+    table("Scores", Object.entries(output.scores ?? {}).map(([name, value]) => [name, String(value)])),
     table("Recommended", output.items?.map((own) => chance(own.item, own.probability))),
     table(`What each feature adds to the ${!output.classes ? "number" : output.abstained ? "highest probability" : "probability of the decision"}`, output.reasons?.map((own) => [own.feature, effect(own.effect, "classes" in output)])),
     table("The model's gaps between groups", fairness?.gaps.map((own) => [own.column, `parity ${gap(own.parity_difference)}, errors ${gap(own.error_difference)}`])),
     make("details", {}, make("summary", {}, "Receipt"), make("pre", {}, text)),
-    make("p", { class: "note" }, "This page checks no signature. ", make("a", { href, download: "answer.json" }, "Save the answer with its receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json", agent.base && " --recompute"), agent.base ? "." : ", or in the explorer of its chain."),
+    make("p", { class: "note" }, "This page checks no signature. ", make("a", { href, download: "answer.json" }, "Save the answer with its receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json", agent.base && (agent.base.parameters ? " --recompute" : " --model FILE")), agent.base ? "." : ", or in the explorer of its chain."),
   ].filter(Boolean);
 }
 

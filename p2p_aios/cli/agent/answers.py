@@ -8,6 +8,7 @@ from math import isqrt
 from typing import Any, Final
 
 PIXEL_CHARS_MAX: Final = 600
+TENSOR_CHARS_MAX: Final = 200
 SHOWN_NUMBERS: Final = 4
 _TEXT_OR_GAP: Final = re.compile(r'("(?:[^"\\]|\\.)*+"?)|\s+')
 _CUT: Final = "the model has read only the beginning of the text"
@@ -57,6 +58,11 @@ def show_call(tool: str, arguments: str) -> str:
 
 
 def _known_fields(output: dict[str, Any]) -> dict[str, str]:
+    if "outputs" in output:
+        rest = {name: value for name, value in output.items() if name != "outputs"}
+        named = {f"output {name}": _shorten(value) for name, value in output["outputs"].items()}
+        warning = {"warning": _CUT} if output.get("truncated") else {}
+        return (_known_fields(rest) if "decision" in rest else {}) | named | warning
     if "text" in output:
         warning = {"warning": _ENDED} if output.get("finish_reason") == "length" else {}
         return {"answer": str(output["text"])} | call_fields(output) | warning
@@ -75,6 +81,8 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
         if output["abstained"]:
             fields["decision"] = "none: the model is too unsure"
         fields["probabilities"] = _ranked(output["classes"], "class")
+    if "scores" in output:
+        fields["scores"] = _shorten(output["scores"])
     if reasons := output.get("reasons"):
         fields["reasons"] = ", ".join(f"{r['feature']} {r['effect']:+g}" for r in reasons)
     if unknown := output.get("unknown_values"):
@@ -82,6 +90,13 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
     if output.get("truncated"):
         fields["warning"] = _CUT
     return fields
+
+
+def _shorten(tensor: Any) -> str:
+    shown = show_value(tensor)
+    if len(shown) <= TENSOR_CHARS_MAX:
+        return shown
+    return f"{shown[:TENSOR_CHARS_MAX].rpartition(' ')[0]} … (the receipt has all)"
 
 
 def _ranked(entries: list[dict[str, Any]], name: str) -> str:

@@ -219,6 +219,7 @@ def _read_pairs(pairs: list[str]) -> dict[str, Any]:
 def _show(
     answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, Any], threshold: str
 ) -> None:
+    from compute.sdk.brought_agents import list_uncovered
     from p2p_aios.cli.agent.answers import answer_fields, call_fields, odd_fields
     from p2p_aios.tables.names import column_key, listed
 
@@ -227,6 +228,9 @@ def _show(
     signed = answer.receipt.signed
     if entry and (signed.claim.agent, signed.signer) != (entry.number, entry.spec.public_key):
         warn(f"warning: agent {entry.number} has not signed this answer; no bond is behind it")
+    elif entry:
+        for note in list_uncovered(entry, answer.receipt):
+            warn(note)
     used = {*map(column_key, answer.receipt.input), "seed"}
     if "tools" in answer.receipt.input:  # A receipt leaves out their defaults.
         used |= {column_key("tool_choice"), column_key("parallel_tool_calls")}

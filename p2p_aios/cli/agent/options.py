@@ -89,11 +89,14 @@ def registration_note(owner: Address, name: str) -> Path:
     return current().home / "registered-agents" / f"{format_address(owner)}-{name}"
 
 
-def note_registration(owner: Address, name: str, is_registered: bool) -> None:
+def note_registration(owner: Address, name: str, is_registered: bool, model: str = "") -> None:
+    """model: the file or folder that the agent has brought. The note keeps its path."""
     with suppress(OSError, Invalid):
         note = registration_note(owner, name)
         if is_registered:
             note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             note.touch()
+            if model:
+                note.write_bytes(os.fsencode(os.path.abspath(model)))
         else:
             note.unlink(missing_ok=True)

@@ -38,7 +38,7 @@ def verify_answer(
     ] = False,
     model: Annotated[
         Path | None,
-        typer.Option(metavar="PATH", help="Use this model folder or file, and no node."),
+        typer.Option(metavar="PATH", help="Use this model folder or file, which needs no node."),
     ] = None,
     hub: Annotated[
         str | None, hub_option("Get the proofs of the model from this hub.", None)
@@ -82,17 +82,22 @@ def _check(
 ) -> "AnswerVerification":
     from compute.export.api import is_model_folder
     from compute.sdk import agents
-    from compute.sdk.answer_checks import recompute_pretrained
+    from compute.sdk.answer_checks import recompute_opened, recompute_pretrained
+    from compute.sdk.brought_agents import find_brought, is_brought
 
     if receipt.claim.base is None or (model and is_model_folder(str(model))):
         proven = ask_hub(hub, lambda client: client.with_proofs(receipt)) if hub else receipt
-        checks = _check_trained(proven, file, recompute, model)
+        return _check_trained(proven, file, recompute, model)
+    if is_brought(receipt) and probe_chain() == receipt.signed.chain:
+        checks = ask(lambda client: agents.verify_answer(client, receipt), checked=trust_node())
     else:
         checks = agents.verify_answer_offline(receipt)
-        if (recompute or model) and not checks.differences:
-            with open_steps() as show:
-                checks = recompute_pretrained(checks, receipt, model, show)
-    return checks
+    if checks.differences or not (recompute or model):
+        return checks
+    if model is None and checks.agent and (entry := checks.agent.record).spec.bond:
+        return recompute_opened(checks, receipt, ask(lambda client: find_brought(client, entry)))
+    with open_steps() as show:
+        return recompute_pretrained(checks, receipt, model, show)
 
 
 def _check_trained(
@@ -200,6 +205,7 @@ def _word_verdict(receipt: "AnswerReceipt", checks: "AnswerVerification") -> str
         agrees += ", its steps follow from each other"
     if receipt.claim.base is not None:
         model = "the one with that id" if checks.is_recomputed else "only named, not checked"
+        model = "the one that the agent has registered" if checks.agent else model
     return f"the receipt is signed{agrees}, and its model is {model}; {last}"
 
 

@@ -118,7 +118,8 @@ def serve(
             metavar="AGENT...",
             help="An agent that your key has registered, a model folder, a model of the chain, "
             "a pretrained model (OWNER/NAME on Hugging Face, or its folder), a GGUF file "
-            "(OWNER/NAME:TYPE, or its path), or a file in an installed format.",
+            "(OWNER/NAME:TYPE, or its path), an ONNX file or its folder, or a file in an "
+            "installed format.",
         ),
     ],
     exposure: Exposure,
@@ -145,6 +146,7 @@ def serve(
     aios agent serve intents --listen 127.0.0.1:8700
     aios agent serve HuggingFaceTB/SmolLM2-135M-Instruct
     aios agent serve ./smollm2-1.7b-instruct-q4_k_m.gguf
+    aios agent serve model.onnx
     aios agent serve income intents --stdio
     aios agent serve assistant loans --tools tools.toml
     """
@@ -179,16 +181,19 @@ class _Opener:
     reads_registry: bool
 
     def open(self, text: str) -> "HubAgent":
-        from compute.answers.api import unknown_format
-        from compute.hub.api import HubAgent, fetch_agent, open_local, open_registered
+        from compute.answers.api import AGENT_FORMAT, OpenedModel, unknown_format
+        from compute.hub.api import HubAgent, fetch_agent, open_local
 
         if (view := self._registered(text)) is not None:
-            key, modules = self._own_key, self.modules
-            return ask(lambda client: open_registered(client, view, key, modules))
+            return self._open_registered(view, _find_copy(view))
         with open_steps() as show:
             local = open_local(text, is_pretrained_name, self.modules, show)
         if local is not None:
             name, served = local
+            model = served.model
+            is_onnx = isinstance(model, OpenedModel) and model.format == AGENT_FORMAT
+            if is_onnx and not text.startswith("./") and (view := self._registered(name)):
+                return self._open_registered(view, text)
             return HubAgent(name, self._signer, served)
         try:
             key, modules = self._signer, self.modules
@@ -203,6 +208,22 @@ class _Opener:
                     f"makes one. {other}"
                 )
             raise
+
+    def _open_registered(self, view: "AgentView", path: str | None) -> "HubAgent":
+        """path: of the model that it has brought."""
+        from compute.answers.api import claimed_base
+        from compute.hub.api import open_registered
+        from compute.sdk.brought_agents import open_brought
+
+        spec, copy = view.record.spec, open_brought(path) if path else None
+        if copy and claimed_base(copy).id != (spec.brought and spec.brought.id):
+            raise Invalid(
+                "unknown_model",
+                f"your agent {spec.name} has another model than {path}; retire it and register "
+                "this one, or begin its path with ./ to serve it for free",
+            )
+        key, modules = self._own_key, self.modules
+        return ask(lambda client: open_registered(client, view, key, modules, copy))
 
     def _registered(self, text: str) -> "AgentView | None":
         """An agent of the user's key. One that has ended does not hide a folder or a model."""
@@ -249,6 +270,19 @@ class _Opener:
         with suppress(Invalid):
             save_keystore(home / "hub.pem", generate_key(), None)
         return load_keystore(home / "hub.pem", None)
+
+
+def _find_copy(view: "AgentView") -> str | None:
+    """Find the model that an agent has brought: where it was registered, or under its name."""
+    from compute.answers.api import AGENT_FORMAT, recognize_format
+
+    if view.record.spec.brought is None:
+        return None
+    paths = [name := view.record.spec.name, f"{name}.onnx"]
+    with suppress(OSError, Invalid):
+        paths.insert(0, os.fsdecode(registration_note(view.record.owner, name).read_bytes()))
+    present = filter(os.path.exists, paths)
+    return next((path for path in present if recognize_format(path) == AGENT_FORMAT), None)
 
 
 async def _run(agents: list["HubAgent"], settings: "HubSettings") -> None:

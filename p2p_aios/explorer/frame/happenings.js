@@ -155,8 +155,8 @@ const HAPPENINGS = {
   DepositFunded: ["Coins were locked for the calls of an agent", paidFor],
   DepositWithdrawn: ["The rest of a deposit came back", paidFor],
   VoucherCollected: ["An agent was paid for its calls", paidFor],
-  DisputeOpened: ["Validators repeat an answer of an agent", (event) => `${agent(event)}, for ${coins(event.price)}`],
-  DisputeEnded: ["The dispute of an answer has ended", (event) => (
+  DisputeOpened: ["Validators repeat an answer of an agent, or try its model", (event) => `${agent(event)}, for ${coins(event.price)}`],
+  DisputeEnded: ["The dispute of an answer has ended, or the trial of a model", (event) => (
     `${agent(event)}: ${event.status}${event.reward === "0" ? "" : `, and the challenger gets ${coins(event.reward)}`}`
   )],
   StudySubmitted: ["A study was submitted", ({ sites, budget }) => `To ${sites.length} sites, with ${coins(budget)}`],

@@ -33,7 +33,7 @@ export async function checkAnswer(light, text) {
   if (receipt.claim.steps) found.notes.push("The agent's calls of tools and their results, which it has added to the question. It has signed these steps, but only the command checks that they follow from each other, and names the results that nothing proves.");
   const mark = await markOf(async () => {
     const state = new ProvenState(light, await light.latest());
-    Object.assign(found, await compareModel(state, receipt.claim, found), { agent: await compareAgent(state, receipt, found) });
+    Object.assign(found, receipt.claim.base ? {} : await compareModel(state, receipt.claim, found), { agent: await compareAgent(state, receipt, found) });
     return proven(state.header.height);
   });
   if (found.reasons.length > 0) return { verdict: "false", reasons: found.reasons };
@@ -69,7 +69,7 @@ async function hasSettled(state, task, weights) {
 }
 
 /** The agent as it is now. Null if the receipt names none. */
-async function compareAgent(state, { claim, signer }, { reasons, notes }) {
+async function compareAgent(state, { claim, signer, input }, { reasons, notes }) {
   if (claim.agent === null) return null;
   const readAt = (own) => VIEWS["agent.get"](own, { number: claim.agent });
   const agent = await readAt(state);
@@ -77,6 +77,11 @@ async function compareAgent(state, { claim, signer }, { reasons, notes }) {
   if (spec?.public_key !== signer || spec.name !== claim.name) {
     reasons.push(agent === null ? `The chain has no agent ${claim.agent}.` : `The signer is not agent ${claim.agent}.`);
     return null;
+  }
+  if (spec.brought || claim.base) {
+    if (spec.brought?.id !== claim.base?.id || (claim.model ?? claim.task) !== null) reasons.push("This is not the model that the agent has registered.");
+    if ("text_tokens" in input) notes.push("Whether the tokens fit the text. No bond covers that. The command checks it if you give the model's folder with --model.");
+    return agent;
   }
   if (claim.model === null) {
     reasons.push("The receipt names no model, as that of a registered agent must.");

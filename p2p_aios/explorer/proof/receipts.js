@@ -39,8 +39,9 @@ const CLAIM = {
   height: whole(0),
   is_ai_generated: (mark) => typeof mark === "boolean",
 };
-const CLAIM_2 = { ...CLAIM, embedding: optional(isObject), base: (base) => base === null };
+const CLAIM_2 = { ...CLAIM, embedding: optional(isObject), base: optional(isObject) };
 const CLAIM_4 = { ...CLAIM_2, arithmetic: omissible(whole(1, 1)), steps: omissible(optional(hex(32))) };
+const BROUGHT = { name: (name) => name === "", id: hex(32), parameters: whole(0, 0) };
 const RULE = { pooling: CLAIM.skill, tokens: whole(2, 1 << 20), normalizes: CLAIM.is_ai_generated };
 
 /** What may be a true receipt, but cannot be checked against a chain here. */
@@ -56,13 +57,14 @@ export function readReceipt(shapes, text) {
     const isWrapped = isObject(value) && !("claim" in value);
     const { proofs: _, ...receipt } = Object(isWrapped ? value.receipt ?? value.receipts?.[0] : value);
     if (!isObject(receipt.claim)) throw new Error("it needs the objects `claim`, `input` and `output`");
-    if (receipt.claim.base) throw new UncheckableReceipt("No chain has its pretrained model, so check it with “aios verify answer --recompute”.");
+    if (receipt.claim.base && (!receipt.claim.agent || receipt.claim.base.parameters)) throw new UncheckableReceipt("No chain has its pretrained model, so check it with “aios verify answer --recompute”.");
     if (isWrapped && !value.receipt) throw new UncheckableReceipt("It has a list of receipts. Give one of them, or check all with “aios verify answer”.");
     if (whole(VERSION + 1)(receipt.claim.version)) throw new UncheckableReceipt("A newer AIOS has made it.");
     checkFields(receipt, RECEIPT);
     checkFields(receipt.claim, { 1: CLAIM, 2: CLAIM_2 }[receipt.claim.version] ?? CLAIM_4);
     if (receipt.claim.embedding) checkFields(receipt.claim.embedding, RULE);
-    if (receipt.claim.model === null && receipt.claim.task === null) throw new Error("it names neither a model nor a task");
+    if (receipt.claim.base) checkFields(receipt.claim.base, BROUGHT);
+    else if (receipt.claim.model === null && receipt.claim.task === null) throw new Error("it names neither a model nor a task");
     return { receipt, isWrapped, forgeries: findForgeries(shapes, receipt) };
   } catch (fault) {
     if (fault instanceof UncheckableReceipt) throw fault;

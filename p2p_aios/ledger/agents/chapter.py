@@ -22,6 +22,8 @@ from p2p_aios.units import Address, Amount
 
 DISPUTE_BYTES: Final = 8192
 """Most bytes that a dispute adds to the state with the largest committee, besides its input."""
+BROUGHT_BYTES: Final = 3072 + DISPUTE_BYTES
+"""The same for the settings and CIDs of a brought model, with its trial."""
 
 
 def _price(here: Situation, _: Address, action: answers.DisputeAnswer) -> Amount:
@@ -38,8 +40,8 @@ AGENT_CHAPTER: Final = Chapter(
             agents.RegisterAgent,
             registry.register_agent,
             check=on_state(registry.check_registration),
-            spends=lambda _, __, spec: spec.bond,
-            stores=lambda _, __: weights.RECORD,
+            spends=lambda here, _, spec: spec.bond + disputes.trial_price(here.params, spec),
+            stores=lambda _, spec: weights.RECORD + (BROUGHT_BYTES if spec.brought else 0),
             weight=weights.always(weights.INDEX),
         ),
         Rule(
@@ -129,4 +131,5 @@ AGENT_CHAPTER_2: Final = replace(AGENT_CHAPTER, version=2, schema=3, upgrade=kee
 AGENT_CHAPTER_3: Final = replace(AGENT_CHAPTER_2, version=3, schema=4)
 """Those of version 3, too: with a schema, with tools, or after steps."""
 AGENT_CHAPTER_4: Final = replace(AGENT_CHAPTER_3, version=4, schema=5)
-"""Those of version 4, too, which has wider grammars and follows more settings of tokenizers."""
+"""Those of version 4, too, which has wider grammars and follows more settings of tokenizers.
+An agent can bring its own model."""

@@ -1,6 +1,10 @@
 """Disputes: the committee calculates an answer again, and a false one costs the agent its bond.
 
 The challenger gets half of the bond. So an agent that disputes itself still loses.
+
+A model that an agent brings could be withheld or broken, and then nobody could judge. So its
+registration opens a *trial*: a dispute without a question, in which the committee fetches and loads
+the model. Only then does the bond count. Otherwise it returns, and the agent ends.
 """
 
 from dataclasses import replace
@@ -41,6 +45,7 @@ from p2p_aios.ledger.schedule import Due, overdue, with_due, without_due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import number_key
 from p2p_aios.params import Params
+from p2p_aios.types.agents import AgentBondWithdrawn, AgentModel, AgentRetired, RegisterAgent
 from p2p_aios.types.answers import (
     LONG_INPUT_BYTES_MAX,
     DisputeAnswer,
@@ -69,10 +74,21 @@ def disputable_bytes(params: Params) -> int:
 
 
 def dispute_price(
-    params: Params, model: ModelRecord | None, action: DisputeAnswer | None = None
+    params: Params, model: ModelRecord | AgentModel | None, action: DisputeAnswer | None = None
 ) -> Amount:
     question = action.claim.question(action.input) if action else None
-    return Amount(0) if model is None else price_of_work(params, answer_work(model.model, question))
+    shape = model.model if isinstance(model, ModelRecord) else model
+    return Amount(0) if shape is None else price_of_work(params, answer_work(shape, question))
+
+
+def trial_price(params: Params, spec: RegisterAgent) -> Amount:
+    return dispute_price(params, spec.brought if spec.bond else None)
+
+
+def check_room(state: State, open_max: int = DISPUTES_OPEN_MAX) -> None:
+    """Raises Unavailable(`disputes_full`)."""
+    if (count := len(index_of(state).open)) >= open_max:
+        raise Unavailable("disputes_full", f"validators are busy with {count} disputes; try again")
 
 
 def no_bond(agent: int | None) -> Invalid:
@@ -88,7 +104,7 @@ def check_bonded(agent: AgentRecord, height: int) -> None:
 
 def check_dispute(
     here: Situation, action: DisputeAnswer, height: int
-) -> tuple[AgentRecord, ModelRecord | None]:
+) -> tuple[AgentRecord, ModelRecord | AgentModel | None]:
     """An agent is held to its registered model, whatever it has signed. One that follows a channel
     is held to the model that it has named. None: the channel never had that, so the claim is false.
 
@@ -109,12 +125,8 @@ def check_dispute(
         if here.state.get(TENURES, key) is None:
             return agent, None
         number = claim.model
-    model = here.state.require(MODELS, number_key(number or 0))
-    if len(index_of(here.state).open) == DISPUTES_OPEN_MAX:
-        raise Unavailable(
-            "disputes_full", f"validators are busy with {DISPUTES_OPEN_MAX} disputes; try again"
-        )
-    return agent, model
+    check_room(here.state)
+    return agent, agent.spec.brought or here.state.require(MODELS, number_key(number or 0))
 
 
 def dispute_answer(env: Environment, sender: Address, action: DisputeAnswer) -> None:
@@ -122,22 +134,44 @@ def dispute_answer(env: Environment, sender: Address, action: DisputeAnswer) -> 
     state, context, id, claim = env.state, env.context, env.transaction, action.claim
     here = Situation(state, context.params, context.chain_id)
     agent, model = check_dispute(here, action, context.height)
-    price = dispute_price(context.params, model, action)
-    debit(state, sender, price)
-    add(state, "reserve", price)
-    jury = Jury(context.epoch, price)
-    number = None if model is None else model.number
-    dispute = Dispute(id, agent.number, sender, number, claim.output, DisputeStatus.OPEN, jury)
-    put_agent(state, replace(agent, disputes=agent.disputes + 1))
-    env.events.append(DisputeOpened(id, agent.number, sender, price))
+    jury = Jury(context.epoch, dispute_price(context.params, model, action))
+    number = model.number if isinstance(model, ModelRecord) else None
+    brought = model.id if isinstance(model, AgentModel) else None
+    dispute = Dispute(
+        id, agent.number, sender, number, claim.output, DisputeStatus.OPEN, jury, brought
+    )
+    _charge(env, agent, dispute)
     if model is None:
         _end(env, dispute, DisputeStatus.UPHELD)
         return
-    state.put(DISPUTES, id, dispute)
     state.put(DISPUTED_QUESTIONS, id, DisputedQuestion(claim.question(action.input), action.rest))
-    blocks = JURY_BLOCKS * (LONG_TIMES if claim.rules > 1 else 1)
-    index, due = index_of(state), Due(Height(context.height + blocks), id, price)
-    state.put(AGENT_INDEX, b"", replace(index, open=with_due(index.open, due)))
+    _summon(env, dispute, JURY_BLOCKS * (LONG_TIMES if claim.rules > 1 else 1))
+
+
+def open_trial(env: Environment, agent: AgentRecord, model: AgentModel) -> None:
+    """Set the bond of a new agent aside. Raises Invalid(`funds_insufficient`)."""
+    id, status = env.transaction, DisputeStatus.OPEN
+    jury = Jury(env.context.epoch, trial_price(env.context.params, agent.spec))
+    trial = Dispute(
+        id, agent.number, agent.owner, None, model.id, status, jury, model.id, is_trial=True
+    )
+    _charge(env, replace(agent, bond=Amount(0), trial=id), trial)
+    _summon(env, trial, JURY_BLOCKS)
+
+
+def _charge(env: Environment, agent: AgentRecord, dispute: Dispute) -> None:
+    price = dispute.jury.price
+    debit(env.state, dispute.challenger, price)
+    add(env.state, "reserve", price)
+    put_agent(env.state, replace(agent, disputes=agent.disputes + 1))
+    env.events.append(DisputeOpened(dispute.id, agent.number, dispute.challenger, price))
+
+
+def _summon(env: Environment, dispute: Dispute, blocks: int) -> None:
+    index = index_of(env.state)
+    due = Due(Height(env.context.height + blocks), dispute.id, dispute.jury.price)
+    env.state.put(DISPUTES, dispute.id, dispute)
+    env.state.put(AGENT_INDEX, b"", replace(index, open=with_due(index.open, due)))
 
 
 def check_seal(state: State, sender: Address, action: SealDispute) -> Dispute:
@@ -184,7 +218,7 @@ def _find(state: State, id: DisputeId) -> Dispute:
         raise Unavailable(
             "unknown_dispute", "the dispute does not exist at this height", Trait.EARLY
         )
-    if dispute.model is None:
+    if dispute.model is None and dispute.brought is None:
         raise Invalid("not_on_panel", "nobody was asked to repeat this answer")
     return dispute
 
@@ -194,10 +228,23 @@ def _end(env: Environment, dispute: Dispute, status: DisputeStatus) -> None:
     state.put(AGENT_INDEX, b"", replace(index, open=without_due(index.open, dispute.id)))
     state.put(DISPUTES, dispute.id, replace(dispute, status=status))
     agent, reward = require_agent(state, dispute.agent), Amount(0)
-    if status is DisputeStatus.UPHELD and agent.bond:
+    if dispute.is_trial:
+        agent = _after_trial(env, agent, status)
+    elif status is DisputeStatus.UPHELD and agent.bond:
         reward = Amount(agent.bond // 2)
         credit(state, dispute.challenger, reward)
         add(state, "reserve", agent.bond - reward)
         agent = replace(agent, bond=Amount(0), lost=dispute.id)
     put_agent(state, replace(agent, disputes=agent.disputes - 1))
     env.events.append(DisputeEnded(dispute.id, agent.number, status, dispute.challenger, reward))
+
+
+def _after_trial(env: Environment, agent: AgentRecord, status: DisputeStatus) -> AgentRecord:
+    bond, height = agent.spec.bond, env.context.height
+    if status is DisputeStatus.DISMISSED:
+        return replace(agent, bond=bond, trial=None)
+    credit(env.state, agent.owner, bond)
+    if agent.free is None:
+        env.events.append(AgentRetired(agent.number, agent.owner, height))
+    env.events.append(AgentBondWithdrawn(agent.number, agent.owner, bond))
+    return replace(agent, free=height, trial=None)

@@ -48,7 +48,7 @@ class AgentView:
     record: AgentRecord
     status: AgentStatus
     model: ModelNumber | None
-    """With which it has to answer. Null while its channel has no model."""
+    """With which it has to answer. Null while its channel has none, or if it brings its own."""
     height: Height
     """Of the state that was read."""
 

@@ -29,7 +29,7 @@ class AgentRecord:
     spec: RegisterAgent
     """With the newest listing."""
     bond: Amount
-    """What is still locked."""
+    """What a false answer would cost it now."""
     registered: Height
     alive_until: Height
     free: Height | None = None
@@ -38,6 +38,12 @@ class AgentRecord:
     """Number of the open ones."""
     lost: DisputeId | None = None
     """The dispute that has cost it its bond."""
+    trial: Annotated[DisputeId | None, Since(5)] = None
+    """While validators load the model that it has brought. So long, `bond` is 0."""
+
+    @property
+    def locked(self) -> Amount:
+        return self.bond if self.trial is None else self.spec.bond
 
     @property
     def has_ended(self) -> bool:
@@ -73,6 +79,10 @@ class Dispute:
     """As the agent has signed it."""
     status: DisputeStatus
     jury: Jury
+    brought: Annotated[Hash | None, Since(5)] = None
+    """In place of `model`: the id of the one that the agent has brought."""
+    is_trial: Annotated[bool, Since(5)] = False
+    """If so, there is no question, and the agent claims only that this model loads."""
 
     @property
     def is_open(self) -> bool:
@@ -100,7 +110,7 @@ class AgentIndex:
     open: Annotated[tuple[Due, ...], Size(0, DISPUTES_OPEN_MAX)] = ()
 
 
-AGENTS: Final = table(b"\x60", AgentRecord, holds=lambda agent: agent.bond)
+AGENTS: Final = table(b"\x60", AgentRecord, holds=lambda agent: agent.locked)
 """By `number_key`."""
 AGENT_NAMES: Final = table(b"\x61", AgentPointer)
 """By `name_key`: the newest agent of an owner with a name."""
@@ -154,7 +164,7 @@ def note_tenure(state: State, key: bytes) -> None:
 
 
 def model_of(state: State, spec: RegisterAgent) -> int | None:
-    """The model with which an agent has to answer now. None while its channel has none."""
+    """The model of the chain with which an agent has to answer now, if there is one."""
     if spec.channel is None:
         return spec.model
     return state.require(CHANNELS, channel_key(spec.channel)).model

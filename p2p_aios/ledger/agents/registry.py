@@ -6,9 +6,12 @@ from typing import Final
 
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.agents.disputes import check_room, open_trial
 from p2p_aios.ledger.agents.records import (
     AGENT_INDEX,
     AGENT_NAMES,
+    AGENTS,
+    DISPUTES_OPEN_MAX,
     AgentPointer,
     AgentRecord,
     index_of,
@@ -46,12 +49,20 @@ _ENDPOINT: Final = re.compile(r"https?://[A-Za-z0-9._:\[\]-]+(/[A-Za-z0-9._~-]+)
 
 def check_registration(state: State, sender: Address, spec: RegisterAgent) -> None:
     """Raises Invalid: `name_malformed`, `agent_malformed`, `agent_exists`, `unknown_model`,
-    `unknown_channel`, `bond_impossible`."""
+    `unknown_channel`, `bond_impossible`; and as `check_room`."""
     check_name(spec.name)
     _check_listing(spec.listing)
     if address_of(spec.public_key) != sender:
         raise Invalid("agent_malformed", "the public key is not that of the sender")
-    if spec.channel is not None and spec.model is None:
+    if spec.brought is not None:
+        files = spec.brought.spec
+        if (spec.model, spec.channel, files.base) != (None, None, None) or not files.blobs:
+            raise Invalid("agent_malformed", "an agent that brings a model names only its blobs")
+        if not (files.engine.is_brought and files.brought_mib):
+            raise Invalid("agent_malformed", "a brought model must state its format and its size")
+        if spec.bond:  # Trials must leave room for the disputes of answers.
+            check_room(state, DISPUTES_OPEN_MAX // 2)
+    elif spec.channel is not None and spec.model is None:
         if state.get(CHANNELS, channel_key(spec.channel)) is None:
             raise no_channel(spec.channel)
     elif spec.model is not None and spec.channel is None:
@@ -81,10 +92,13 @@ def register_agent(env: Environment, sender: Address, spec: RegisterAgent) -> No
     number = index.agents + 1
     state.put(AGENT_INDEX, b"", replace(index, agents=number))
     state.put(AGENT_NAMES, name_key(sender, spec.name), AgentPointer(number))
-    put_agent(state, AgentRecord(number, sender, spec, spec.bond, env.context.height, _lease(env)))
+    agent = AgentRecord(number, sender, spec, spec.bond, env.context.height, _lease(env))
+    put_agent(state, agent)
     if spec.channel is not None:  # its model may be older than this chapter
         note_tenure(state, channel_key(spec.channel))
     env.events.append(AgentRegistered(number, sender, spec.name, spec.bond))
+    if spec.brought is not None and spec.bond:
+        open_trial(env, agent, spec.brought)
 
 
 def follow_channels(env: Environment) -> None:
@@ -125,7 +139,7 @@ def check_withdrawal(
 ) -> AgentRecord:
     """Raises Invalid: `unknown_agent`, `not_agent_owner`, `agent_unbonded`, `agent_bond_locked`."""
     agent = _own(state, sender, action.agent)
-    if not agent.bond:
+    if not agent.locked:
         raise Invalid("agent_unbonded", f"agent {agent.number} has no bond")
     if agent.free is None:
         why = "the agent has not retired"
@@ -170,6 +184,10 @@ def _lease(env: Environment) -> Height:
 
 def agent_blobs(_: State, agent: AgentRecord, __: int) -> KeptBlobs | None:
     """While an agent has a bond, validators may have to repeat its answers."""
+    if agent.locked and agent.spec.brought is not None:
+        # Only those who have opted in fetch it: in its trial, or for a dispute.
+        uses = [(AGENTS, number_key(agent.number))] if agent.bond else []
+        return KeptBlobs(uses=uses, is_finished=False)
     if not agent.bond or agent.spec.model is None:
         return None
     model = MODELS, number_key(agent.spec.model)

@@ -4,25 +4,36 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
-from p2p_aios.errors import require
+from p2p_aios.errors import Unavailable, require
 from p2p_aios.ledger.activation.records import active_version
-from p2p_aios.ledger.agents.records import DISPUTED_QUESTIONS, DISPUTES, Dispute, index_of
+from p2p_aios.ledger.agents.records import (
+    DISPUTED_QUESTIONS,
+    DISPUTES,
+    Dispute,
+    DisputedQuestion,
+    index_of,
+    require_agent,
+)
 from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.ledger.table import number_key
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
+from p2p_aios.node.work.audits import hold_inputs
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.jury import JuryWork
 from p2p_aios.node.work.kinds import Source, Tools
+from p2p_aios.types.agents import AgentModel
 from p2p_aios.types.answers import (
     AnswerFinding,
     AnswerRepeated,
     DisputeId,
     RepeatAnswer,
+    RepeatBrought,
     ReportDispute,
     SealDispute,
     answer_work,
 )
+from p2p_aios.types.engines import check_opt_in
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.workload import update_bytes_max
 
@@ -48,7 +59,37 @@ async def _repeat(tools: Tools, id: DisputeId) -> AnswerFinding:
     with tools.chain.state() as reader:
         state = State(reader)
         dispute = state.require(DISPUTES, id)
-        disputed = state.require(DISPUTED_QUESTIONS, id)
+        disputed = state.get(DISPUTED_QUESTIONS, id)
+        brought = require_agent(state, dispute.agent).spec.brought
+    if brought is not None:
+        return await _repeat_brought(tools, dispute, brought, disputed)
+    return await _repeat_trained(tools, dispute, require(disputed, "only a trial has no question"))
+
+
+async def _repeat_brought(
+    tools: Tools, dispute: Dispute, model: AgentModel, disputed: DisputedQuestion | None
+) -> AnswerFinding:
+    """Whatever this machine lacks or refuses is raised, so that it gives no finding."""
+    spec = model.spec
+    check_opt_in(spec, tools.bases)
+    await hold_inputs(tools, spec.blobs, spec.brought_mib)
+    if disputed is not None:
+        request = RepeatBrought(model, disputed.question, disputed.rest)
+    elif all(map(tools.blobs.store.has, spec.blobs)):
+        request = RepeatBrought(model, None)
+    else:  # Its finding in a trial also says that it keeps the model.
+        raise Unavailable("blob_absent", "the store has no room for the agent's model")
+    async with tools.slots.take(dispute.challenger, answer_work(model)):
+        inputs = Inputs(spec.blobs, tools.blobs.fetch)
+        repeated = await tools.calculator.ask(request, AnswerRepeated, inputs, LONG_REPEAT_S_MAX)
+    return repeated.answer.finding
+
+
+async def _repeat_trained(
+    tools: Tools, dispute: Dispute, disputed: DisputedQuestion
+) -> AnswerFinding:
+    with tools.chain.state() as reader:
+        state = State(reader)
         record = state.require(MODELS, number_key(require(dispute.model, "it is open")))
         learning = require(active_version(state, "learning"), "it has recorded the model")
     question = disputed.question

@@ -17,6 +17,16 @@ const OUTCOMES = {
   expired: ["", "The validators have not agreed in time, so nobody was found wrong."],
 };
 
+/** The same for the trial of a model that an agent has brought. */
+const TRIALS = {
+  open: ["", "The validators fetch and load the model. So long, the bond does not count."],
+  upheld: ["bad", "The validators have refused the model. The agent has ended, and its bond went back."],
+  dismissed: ["good", "The validators have loaded the model, so the bond counts."],
+  expired: ["bad", "Too few validators have loaded the model in time. The agent has ended, and its bond went back."],
+};
+
+export const broughtName = ({ spec }) => `Its own (${spec.engine.name.split("/")[1]})`;
+
 export const AgentState = ({ status }) => html`<${State} name=${status} kind=${{ alive: "good", dead: "bad", slashed: "bad" }[status]} />`;
 
 /** Anybody can give an agent any name, so its number stands beside it. */
@@ -33,6 +43,7 @@ const COLUMNS = [
   ["Kind", ({ record }) => words(record.spec.listing.kind)],
   ["Owner", ({ record }) => html`<${Id} page="account" id=${record.owner} />`],
   ["Model", ({ record: { spec } }) => (
+    spec.brought ? broughtName(spec.brought) :
     spec.channel === null ? html`<a class="unbroken" href=${to("model", spec.model)}>Model ${spec.model}</a>` : html`<${Channel} name=${spec.channel} />`
   )],
   ["Price", ({ record }) => amount(record.spec.price), "number"],
@@ -53,7 +64,7 @@ export function AgentsPage() {
       <//>
       ${!isAbsent && html`
         <${Card} title="Register an agent" mark=${null}>
-          <p>An agent answers with a model of the chain. One false answer costs it its bond.</p>
+          <p>An agent answers with a model of the chain, or with an ONNX model of its own. One false answer costs it its bond.</p>
           <${Command} text="aios agent register intents --price 0.01 --bond 100" />
           <${Command} text="aios agent serve intents" />
         <//>
@@ -92,7 +103,9 @@ const Agent = ({ record, record: { number, spec }, status, model, height }) => h
         ["Kind", words(spec.listing.kind)],
         ["Owner", html`<${Id} page="account" id=${record.owner} />`],
         ["Follows", spec.channel && html`<${Channel} name=${spec.channel} />`],
-        ["Answers with", html`<${ModelName} number=${model} />`],
+        ["Answers with", spec.brought ? broughtName(spec.brought) : html`<${ModelName} number=${model} />`],
+        ["Model id", spec.brought && html`<${Plain} id=${spec.brought.id} />`],
+        ["Trial of the model", record.trial && html`<${Id} page="dispute" id=${record.trial} />`],
         ["Endpoint", html`<${Endpoint} spec=${spec} />`],
         ["Signs with", html`<${Plain} id=${spec.public_key} />`],
         ["Registered in block", html`<${Height} height=${record.registered} />`],
@@ -100,6 +113,7 @@ const Agent = ({ record, record: { number, spec }, status, model, height }) => h
         ["Lost dispute", record.lost && html`<${Id} page="dispute" id=${record.lost} />`],
       ]} />
       <p class="note">The kind and the endpoint are the owner's word. No rule checks them.</p>
+      ${spec.brought && record.bond !== "0" && html`<p class="note">If the hub turns a text into tokens, the bond covers the answer to those tokens, not that they fit the text.</p>`}
     <//>
     ${status === "alive" && html`
       <${Card} title="Ask it" mark=${null}>
@@ -118,7 +132,8 @@ function explain(status, { alive_until: until, free, bond }, height) {
   return bond !== "0" && height <= free ? `Its answers can be disputed until block ${count(free)}` : "Its owner has ended it";
 }
 
-function bondNote({ bond, spec, lost, free }) {
+function bondNote({ bond, spec, lost, free, trial }) {
+  if (trial) return html`<${Amount} units=${spec.bond} /> count once the validators have loaded its model`;
   if (spec.bond === "0") return "A false answer costs it nothing";
   if (bond === "0") return html`<${Amount} units=${spec.bond} /> ${lost === null ? "came back" : "were lost"}`;
   return free === null ? "One false answer loses it" : "Its owner has not taken it back yet";
@@ -129,19 +144,19 @@ export function DisputePage({ path: [id = ""] }) {
   return html`<${Answer} of=${found}>${(dispute) => html`<${Dispute} ...${dispute} />`}<//>`;
 }
 
-function Dispute({ id, agent, challenger, model, output, status, jury: { price, jurors } }) {
-  const [kind, meaning] = OUTCOMES[status];
+function Dispute({ id, agent, challenger, model, brought, is_trial: isTrial, output, status, jury: { price, jurors } }) {
+  const [kind, meaning] = (isTrial ? TRIALS : OUTCOMES)[status];
   const countOf = (field) => count(jurors.filter((juror) => juror[field] !== null).length);
   return html`
-    <${Page} kind="Dispute" title=${`An answer of agent ${agent}`} id=${id}>
+    <${Page} kind="Dispute" title=${`${isTrial ? "The model" : "An answer"} of agent ${agent}`} id=${id}>
       <${Card} title="State"><p><${State} name=${status} kind=${kind} /> ${meaning}</p><//>
       <${Card} title="Dispute">
         <${Fields} rows=${[
           ["Agent", html`<a href=${to("agent", agent)}>Agent ${agent}</a>`],
-          ["Repeated with", model === null ? "Nothing: the receipt names a model that its channel never had" : html`<${ModelName} number=${model} />`],
-          ["Question and receipt", html`<${Id} page="transaction" id=${id} />`],
-          ["Hash of the signed output", html`<${Plain} id=${output} />`],
-          ["Challenger", html`<${Id} page="account" id=${challenger} />`],
+          [brought ? "Model id" : "Repeated with", brought ? html`<${Plain} id=${brought} />` : model === null ? "Nothing: the receipt names a model that its channel never had" : html`<${ModelName} number=${model} />`],
+          [isTrial ? "Registration" : "Question and receipt", html`<${Id} page="transaction" id=${id} />`],
+          ["Hash of the signed output", isTrial ? null : html`<${Plain} id=${output} />`],
+          [isTrial ? "Owner" : "Challenger", html`<${Id} page="account" id=${challenger} />`],
           ["It has paid", html`<${Amount} units=${price} />`],
           ["Findings of validators", `${countOf("seal")} sealed, ${countOf("answer")} published`],
         ]} />

@@ -8,7 +8,7 @@ import { html, useEffect, useState } from "../../frame/view.js";
 import { ModelName } from "../dao/channels.js";
 import { DatasetName } from "../data/documents.js";
 import { ModelFairness } from "../fairness/report.js";
-import { AgentLink, AgentState } from "./agents.js";
+import { AgentLink, AgentState, broughtName } from "./agents.js";
 
 /** A file may have the proofs of the model, too. */
 const FILE_BYTES_MAX = 64 << 20;
@@ -86,7 +86,7 @@ const Verdict = ({ verdict, given, reasons }) => html`
 
 const Genuine = ({ given, receipt: { claim, input, output }, signer, agent, record, task, notes, mark }) => html`
   <${Verdict} verdict="genuine" given=${given} reasons=${[
-    `${agent ? `Agent ${claim.agent}` : "Its signer"} has signed this question and this answer, and that an AI made the answer. The chain has the model that it names.`,
+    `${agent ? `Agent ${claim.agent}` : "Its signer"} has signed this question and this answer, and that an AI made the answer. ${claim.base ? "It has registered" : "The chain has"} the model that it names.`,
     !agent && "The signer is no registered agent. Anybody can sign such a receipt, and has no bond to lose.",
     agent?.status === "slashed" && "This agent has lost its bond for a false answer.",
   ].filter(Boolean)} />
@@ -114,7 +114,9 @@ const Genuine = ({ given, receipt: { claim, input, output }, signer, agent, reco
         ["Last block that it saw", html`<${Height} height=${claim.height} />`],
       ]} />
     <//>
-    <${Card} title="The way back" mark=${mark}><${WayBack} record=${record} task=${task} weights=${claim.weights} /><//>
+    <${Card} title="The way back" mark=${mark}>${claim.base
+      ? html`<${Fields} rows=${[["Model", broughtName(agent.record.spec.brought)], ["Model id", html`<${Plain} id=${claim.base.id} />`], ["Trained", "Outside the chain"]]} />`
+      : html`<${WayBack} record=${record} task=${task} weights=${claim.weights} />`}<//>
   </div>
   ${record?.fairness && html`<${ModelFairness} record=${record} />`}
 `;
