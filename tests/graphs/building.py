@@ -11,7 +11,7 @@ from compute.exact.graph.program import Outcome, Program
 
 
 def tensor(value: Any) -> Tensor:
-    """Turn Python's floats into float32, and strings into texts. numpy's numbers keep their type."""
+    """Turn Python's floats into float32, and strings into texts. numpy's types stay."""
     x = np.asarray(value)
     if x.dtype.kind == "U":
         return x.astype(TEXT)

@@ -34,7 +34,7 @@ from compute.exact.graph.registry import (
 _FMOD_WORK: Final = {4: 8_000, 8: 60_000}
 """By the size of a float. Its remainder is exact, and may take a step for each power of two."""
 _QUICK_EXPONENTS: Final = (0.5, 1, 2, 3)
-_EXPONENT_BITS: Final = 6
+_EXPONENT_BITS: Final = 7
 """Whole exponents of this size are multiplied out, so that 10³ is exactly 1000."""
 
 
@@ -119,12 +119,13 @@ def _power(x: Tensor, exponent: Tensor) -> Tensor:
     """Calculate it for float64, with the special cases of C's `pow`."""
     size, is_whole = abs(x), np.floor(exponent) == exponent
     y = doubles.exp(exponent * doubles.log(size))
-    is_small = is_whole & (exponent >= 0) & (exponent < 1 << _EXPONENT_BITS)
-    bits, square, exact = np.where(is_small, exponent, 0).astype(np.uint8), size, np.ones_like(y)
+    is_small = is_whole & (abs(exponent) < 1 << _EXPONENT_BITS)
+    bits = np.where(is_small, abs(exponent), 0).astype(np.uint8)
+    square, exact = size, np.ones_like(y)
     for bit in range(_EXPONENT_BITS):
         exact *= np.where(bits & (1 << bit), square, 1)
         square = square * square
-    y = np.where(is_small, exact, np.where(size == 1, 1, y))
+    y = np.where(is_small, np.where(exponent < 0, 1 / exact, exact), np.where(size == 1, 1, y))
     is_odd = is_whole & (np.floor(exponent / 2) * 2 != exponent)
     y = np.where(is_odd, np.copysign(y, x), y)
     return np.where((x < 0) & (x > -np.inf) & ~is_whole, np.nan, y)

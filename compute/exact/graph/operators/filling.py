@@ -128,9 +128,16 @@ def pad(
     value = _blank(x) if value is None or not value.size else value
     check(value.size == len(value), "an input must be a single value")
     charge_copy(call, x, shape[1:], 2 * VALUE_WORK)
+    if not any(widths):
+        return x
     y = np.empty_like(x, shape=(max(len(x), len(value)), *shape[1:]))
-    y[...] = lying_along(value.ravel(), 0, y.ndim)
-    y[tuple(inside)] = x
+    rest, value = y, lying_along(value.ravel(), 0, y.ndim)
+    for axis in named:
+        if shape[axis] != x.shape[axis]:
+            rest[along(axis, slice(inside[axis].start))] = value
+            rest[along(axis, slice(inside[axis].stop, None))] = value
+            rest = rest[along(axis, inside[axis])]
+    rest[...] = x
     return y
 
 
@@ -148,7 +155,8 @@ def _continue(call: Call, x: Tensor, axis: int, before: int, length: int, mode: 
         places %= last + 1
     else:
         places = last - abs(places % (2 * last) - last)
-    return x[along(axis, places)]
+    y: Tensor = x[along(axis, places)]
+    return y
 
 
 def _diagonals(call: Call, x: Tensor) -> Tensor:

@@ -43,6 +43,8 @@ def where(call: Call, condition: Bools, a: Tensor, b: Tensor) -> Tensor:
     condition, a, b = aligned(condition, a, b)
     shape = joint_shape(condition.shape[1:], a.shape[1:], b.shape[1:])
     charge_copy(call, a, shape, 3 * VALUE_WORK)
+    if b.shape[1:] == shape and not condition.any():
+        return b  # PyTorch guards each attention against NaN in this way.
     return np.where(condition, a, b)
 
 

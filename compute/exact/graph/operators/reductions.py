@@ -149,11 +149,12 @@ def _accumulate(
     own = axis_of(x, single(axis))
     call.make_like(x, LINE_WORK + PRODUCT_WORK, copies=2)
     direction = along(own, slice(None, None, -1 if reverse else 1))
-    y = function.accumulate(x[direction], own, x.dtype)
+    y: Tensor = function.accumulate(x[direction], own, x.dtype)
     if exclusive:
         y, inclusive = np.full_like(y, function.identity), y
         y[along(own, slice(1, None))] = inclusive[along(own, slice(-1))]
-    return y[direction]
+    y = y[direction]
+    return y
 
 
 operator("ReduceSum")(partial(_reduce, total, "fiu"))

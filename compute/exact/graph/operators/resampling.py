@@ -154,6 +154,9 @@ def _find_places(coordinates: str, old: int, new: int, scale: float) -> Tensor:
     """Say where each new value lies among the old ones."""
     steps: Tensor = np.arange(new).astype(np.float32)
     if coordinates == "align_corners":
+        # ONNX's tests take the length before it is rounded, and ONNX Runtime the one after.
+        is_whole = abs(old * scale - new) <= new * 2.0**-22
+        check(is_whole, "align_corners is ambiguous if a scale gives no whole length; give sizes")
         places = steps * (old - 1) / max(new - 1, 1)
     elif coordinates == "asymmetric" or (coordinates == "pytorch_half_pixel" and new == 1):
         places = steps / scale
