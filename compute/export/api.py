@@ -17,6 +17,7 @@ from compute.export.manifest import (
     is_model_folder,
     read_manifest,
 )
+from compute.export.metric_titles import title_metrics
 from compute.export.model import (
     AllowedFamily,
     PredictedRows,

@@ -21,8 +21,8 @@ from compute.batch.api import (
     read_blocks,
     read_threshold,
 )
+from compute.export.api import title_metrics
 from compute.export.descriptions import figure_text, metric_values
-from compute.export.metric_titles import title_metrics
 from compute.features.api import choose_decision, read_labels
 from compute.features.document import ClassLabel, NumberLabel
 from compute.models.decision import PositiveClass

@@ -33,7 +33,7 @@ _SQUARING: Final[Mapping[str, Mapping[str, Any]]] = {
 """The defaults of the processors for which a single size means a square."""
 _PROCESSORS: Final[Mapping[str, Mapping[str, Any]]] = {
     **_SQUARING,
-    "ConvNext": {"size": 384, "crop_pct": 0.875},
+    "ConvNext": {"size": 384, "crop_pct": 0.875, "resample": 3},
     "MobileNetV1": {**_CROPPING, "size": 256},
     "MobileNetV2": {**_CROPPING, "size": 256},
     "Bit": _CLIP,
