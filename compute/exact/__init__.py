@@ -2,5 +2,5 @@
 
 Read in this order: `quantize` (fixed point), `arithmetic` and `products`, the formats `parameters`
 and `shard`, `layout`, the `forward` pass with `logistic`, and `aggregation`. These use integers.
-`transformer` has an arithmetic of its own.
+`transformer` and `graph`, which runs ONNX models, calculate in `float32`.
 """

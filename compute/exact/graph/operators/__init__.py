@@ -1,4 +1,9 @@
-"""The definitions of ONNX's operators. Each module registers its own in `registry`."""
+"""The definitions of ONNX's operators. Each module registers its own in `graph.registry`.
+
+Begin with `arithmetic`, `logic`, `shapes`, `indexing` and `reductions`. Networks also need
+`products`, `convolutions`, `pools`, `normalizations` and `recurrent`. Models of tables have
+`features`, `texts`, `linear_models` and `trees`.
+"""
 
 from importlib import import_module
 from pkgutil import iter_modules
