@@ -92,7 +92,7 @@ def _write_node(node: Node, tensors: list[Tensor]) -> list[Any]:
     return [node.operator, node.version, node.inputs, node.outputs, attributes]
 
 
-def _read_node(written: object, tensors: Iterator[Tensor]) -> Node:
+def _read_node(written: Any, tensors: Iterator[Tensor]) -> Node:
     match written:
         case [str(operator), version, list(inputs), outputs, list(pairs)]:
             attributes = [_read_attribute(pair, tensors) for pair in pairs]

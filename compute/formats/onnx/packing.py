@@ -10,6 +10,7 @@ tensor takes a zero for each place along its other axes, so that no shape is lar
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from functools import lru_cache
 from itertools import accumulate
 from typing import Any, Final
 
@@ -131,7 +132,8 @@ def _read_texts(reader: _Reader, count: int) -> Tensor:
     sizes = np.frombuffer(reader.take(count * _SIZE.itemsize), _SIZE).tolist()
     data = bytes(reader.take(sum(sizes)))
     spans = zip(sizes, accumulate(sizes), strict=True)
+    decode = lru_cache(bytes.decode)  # A forest repeats a few words millions of times.
     try:
-        return np.fromiter((data[end - size : end].decode() for size, end in spans), TEXT, count)
+        return np.fromiter((decode(data[end - size : end]) for size, end in spans), TEXT, count)
     except UnicodeDecodeError:
         raise malformed("a text is not UTF-8") from None

@@ -5,7 +5,7 @@ from typing import Final, TypeAlias
 import numpy as np
 from onnx import GraphProto
 
-from compute.exact.graph.form import TEXT, TYPES, Attribute, Graph, Node, Tensor
+from compute.exact.graph.form import TYPES, Attribute, Graph, Node, Tensor
 from compute.exact.graph.operators import find_unsupported
 from compute.formats.onnx.importing.drafts import Draft, Name, outer_name
 from compute.formats.onnx.importing.opsets import Output, Term, Value, find_unknown, upgrade
@@ -17,7 +17,7 @@ Classes: TypeAlias = tuple[int | str, ...]
 
 VANISHING: Final = ("Constant", "Dropout", "Identity", "ZipMap")
 """Operators that leave no node."""
-_SCALARS: Final = {int: np.dtype(np.int64), float: np.dtype(np.float32), str: TEXT}
+_SCALARS: Final[dict[type, type]] = {int: np.int64, float: np.float32, str: object}
 
 
 class Assembly:

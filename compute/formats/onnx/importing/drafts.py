@@ -66,7 +66,8 @@ def list_drafts(model: ModelProto) -> list[Draft]:
             draft = drafts[place]
             draft.used_outputs = max(draft.used_outputs, output + 1)
             if place not in sources:
-                read = [*draft.inputs, *((name[0], it) for it in _inner_reads(draft))]
+                inner = _inner_reads(draft) if name == outer_name(name[1]) else ()
+                read = [*draft.inputs, *map(outer_name, inner)]
                 made = [it for it in read if it is not None and it in makers]
                 sources[place] = [makers[it][0] for it in made]
                 needed += made

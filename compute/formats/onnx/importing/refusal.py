@@ -28,6 +28,7 @@ _REMEDIES: Final = {
     r"^(Random|Bernoulli|Multinomial)": (
         "Nobody could check a random result: make the noise an input of the model."
     ),
+    r"^Erfc$": "Erfc is not ONNX, but Keras writes it for gelu: use gelu(x, approximate=True).",
     r"training": "Export the model in evaluation mode, as after model.eval().",
     r"^the type (b?float|u?int4)": "Export the model in float32, or quantized to int8.",
     r"opset \d": "Export the model with opset 21.",

@@ -4,6 +4,7 @@ import math
 import os
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
@@ -86,7 +87,7 @@ class TensorReader:
     def _read_list(self, values: Sequence[Any], dtype: np.dtype[Any]) -> Tensor:
         if dtype == TEXT:
             self._count(sum(map(len, values)))
-            return np.fromiter(map(read_text, values), TEXT, len(values))
+            return np.fromiter(map(lru_cache(read_text), values), TEXT, len(values))
         try:
             x = np.fromiter(values, dtype, len(values))
         except OverflowError:
