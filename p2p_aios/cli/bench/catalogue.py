@@ -88,6 +88,8 @@ def _check_transformer(given: Mapping[str, Any]) -> None:
 def _check_batch_data(given: Mapping[str, Any]) -> None:
     if set(given.get("part", ())) != {BatchBenchPart.SCALE} and "data" not in given:
         raise typer.BadParameter("only `--part scale` runs without it", param_hint="--data")
+    if BatchBenchPart.ONNX in given.get("part", ()):
+        _having("--data", "onnx")(given["data"])
 
 
 _SECONDS: Final = _option("seconds", float, "Length of the measurement.", min=1)
@@ -253,8 +255,8 @@ BENCHES: Final = {
     ),
     "batch": Bench(
         "batch.parts",
-        "embeddings and predictions by workers, beside local runs; 1,000 simulated workers",
-        _option("data", Path, "Has the folders banking77 and adult. The part `scale` needs none."),
+        "embeddings and predictions by workers, beside local runs; 1,000 simulated workers; ONNX",
+        _option("data", Path, "Has the folders banking77, adult and onnx. `scale` needs none."),
         _only("part", BatchBenchPart),
         _ENCODER,
         _option("texts", int, "Texts to embed.", 10_000, min=1000),

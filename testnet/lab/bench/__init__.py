@@ -10,7 +10,8 @@ The folders: `network` (running nodes), `ledger` (one process), `learning`, `pri
 `hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time
 and memory), `machine` and `environments` (where the peers are installed). `start` times whole
 commands, `batch` times batch jobs, `fit` training jobs, and `study` compares studies with the
-statistics of pooled rows. `gguf` compares language models with llama.cpp.
+statistics of pooled rows. `gguf` compares language models with llama.cpp, and `graphs` ONNX models
+with ONNX Runtime.
 """
 
 from enum import StrEnum
@@ -69,6 +70,7 @@ class BatchBenchPart(StrEnum):
     TEXTS = "texts"
     TABLES = "tables"
     SCALE = "scale"
+    ONNX = "onnx"
 
 
 class FitPart(StrEnum):
