@@ -8,12 +8,16 @@ from compute.pretrained.bases import (
     find_coder,
     find_copy,
     find_opened,
+    is_local,
     named_bases,
     open_base,
     quietly,
+    remote_name,
 )
+from compute.pretrained.brought.packing import name_in_outputs, pack_folder
+from compute.pretrained.brought.unpacking import unpack_folder
 from compute.pretrained.call_syntax import CallSyntax
-from compute.pretrained.config import PREPROCESSOR, read_settings, write_config
+from compute.pretrained.config import FAMILIES, PREPROCESSOR, read_settings, write_config
 from compute.pretrained.embedding import embedding_rule
 from compute.pretrained.files import open_pretrained
 from compute.pretrained.gguf.names import is_gguf_name

@@ -39,6 +39,19 @@ def open_base(
         return _BY_NAME[key]
 
 
+def is_local(name: str) -> bool:
+    """Tell whether a name would open a file or folder of this machine, and not one of the hub."""
+    return os.path.lexists(_plain_name(name))
+
+
+def remote_name(name: str) -> str:
+    """Pass on a stranger's name of a model, unless it is local. Raises Invalid(`base_missing`)."""
+    if is_local(name):
+        why = f"{name} is not fetched, because a local path has that name; work in another folder"
+        raise Invalid("base_missing", why)
+    return name
+
+
 def accept_bases(allowed: AllowedBases, on_progress: OnStep = quietly) -> AcceptedBases:
     """Open the models that an operator names. Raises as `open_pretrained`."""
     opened = [open_base(name, on_progress) for name in allowed.models]
@@ -69,10 +82,10 @@ def find_base(
     folders = os.environ.get(FOLDERS_VARIABLE, "").split(os.pathsep)
     pretrained = find_opened(wanted, folders if allowed is None else (), on_progress)
     if pretrained is None and allowed is None and wanted.name:
-        pretrained = open_base(wanted.name, on_progress, wanted.parameters)
+        pretrained = open_base(remote_name(wanted.name), on_progress, wanted.parameters)
     elif pretrained is None and allowed and _may_download(wanted, allowed):
         # Not the task's commit: anybody can add one to a repository, by a pull request.
-        pretrained = open_base(wanted.title, on_progress, wanted.parameters)
+        pretrained = open_base(remote_name(wanted.title), on_progress, wanted.parameters)
     if pretrained is None:
         raise Invalid(
             "base_missing",
@@ -124,9 +137,7 @@ def _is_allowed(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
 
 
 def _may_download(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
-    """A stranger chooses the name, so it must not lead to a file of this machine."""
-    is_owned = replace(accept_bases(allowed), ids=()).covers(wanted)
-    return is_owned and not os.path.isfile(wanted.title)
+    return replace(accept_bases(allowed), ids=()).covers(wanted)
 
 
 def _opened(wanted: PretrainedBase) -> list[Pretrained]:

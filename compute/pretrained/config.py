@@ -23,8 +23,8 @@ from p2p_aios.documents import (
     FileMissing,
     FileUnreadable,
     decode_text,
+    parse_json,
     read_file,
-    read_json,
 )
 from p2p_aios.errors import Invalid
 
@@ -48,6 +48,17 @@ _DEFAULTS: Final[Mapping[str, Mapping[str, int]]] = {
     "qwen3": _QWEN_DEFAULTS | {"head_dim": 128},
 }
 """Those that differ from the defaults of BERT or Llama."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryFile:
+    """A file of a model that has come with a job."""
+
+    name: str
+    content: bytes
+
+
+ModelFile = Path | MemoryFile
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +105,7 @@ class _Config:
         return value
 
 
-def read_config(path: Path) -> Architecture | ImageArchitecture:
+def read_config(path: ModelFile) -> Architecture | ImageArchitecture:
     """For images, `read_preprocessor` completes it.
 
     Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.
@@ -121,7 +132,7 @@ def read_config(path: Path) -> Architecture | ImageArchitecture:
     return _bert(config) if family == "bert" else _distilbert(config)
 
 
-def read_preprocessor(path: Path, sizes: ImageArchitecture) -> ImageArchitecture:
+def read_preprocessor(path: ModelFile, sizes: ImageArchitecture) -> ImageArchitecture:
     """How pixels are normalized. How the makers resize and crop them does not count.
 
     Raises as `read_config`.
@@ -173,7 +184,7 @@ def write_config(sizes: Architecture) -> dict[str, Any]:
     }
 
 
-def read_settings(path: Path | None) -> dict[str, Any]:
+def read_settings(path: ModelFile | None) -> dict[str, Any]:
     """A JSON object of a model; empty for None. Raises Invalid(`pretrained_malformed`)."""
     if path is None:
         return {}
@@ -182,18 +193,22 @@ def read_settings(path: Path | None) -> dict[str, Any]:
     return settings
 
 
-def read_document(path: Path) -> Any:
+def read_document(path: ModelFile) -> Any:
     """Raises Invalid(`pretrained_malformed`)."""
     try:
-        return read_json(path, SETTINGS_BYTES_MAX)
-    except (FileMalformed, FileMissing, FileUnreadable) as fault:
+        return parse_json(read_text(path))
+    except FileMalformed as fault:
         raise malformed(f"{path.name}: {fault}") from None
 
 
-def read_text(path: Path, bytes_max: int = SETTINGS_BYTES_MAX) -> str:
+def read_text(path: ModelFile, bytes_max: int = SETTINGS_BYTES_MAX) -> str:
     """Raises Invalid(`pretrained_malformed`)."""
     try:
-        return decode_text(read_file(path, bytes_max))
+        if not isinstance(path, MemoryFile):
+            return decode_text(read_file(path, bytes_max))
+        if len(path.content) > bytes_max:
+            raise FileMalformed(f"it is larger than {bytes_max} bytes")
+        return decode_text(path.content)
     except (FileMalformed, FileMissing, FileUnreadable) as fault:
         raise malformed(f"{path.name}: {fault}") from None
 

@@ -73,6 +73,9 @@ class _ForTexts:
         raise Invalid("pretrained_misfit", "this model takes images, not texts")
 
 
+LACKING: Final[Any] = _ForTexts()
+
+
 def open_pretrained(
     name: str | Path,
     *,
@@ -154,7 +157,6 @@ def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrain
         why = "there is no config.json, so this is no model of transformers"
         raise _without("config.json", malformed(why))
     settings, files = read_settings(config), {config.name: config}
-    lacking: Any = _ForTexts()
     with suggesting(nearest_to(settings)):
         architecture = read_config(config)
     check_parameters(architecture.parameters, parameters_max)
@@ -164,7 +166,7 @@ def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrain
                 raise _lacking(PREPROCESSOR, "AutoImageProcessor")
             files[PREPROCESSOR] = preprocessor
             images = read_preprocessor(preprocessor, architecture)
-            return Pretrained(folder, None, lacking, _hash_files(files), lacking, images=images)
+            return Pretrained(folder, None, LACKING, _hash_files(files), LACKING, images=images)
         files |= _fetch_tokenizer(fetch, settings)
         added = _fetch_added(fetch, files, settings)
         coder = TextCoder(files | added, architecture.vocabulary)

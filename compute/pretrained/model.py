@@ -150,7 +150,7 @@ class Pretrained:
     @property
     def image_architecture(self) -> ImageArchitecture:
         if self.images is None:
-            raise Invalid("pretrained_misfit", f"{self.base.title} takes texts, not images")
+            raise Invalid("pretrained_misfit", f"{self.title} takes texts, not images")
         return self.images
 
     @property
@@ -168,6 +168,11 @@ class Pretrained:
         kind = self.gguf_type and f":{self.gguf_type}"
         name = self.repository and f"{self.repository}{kind}@{self.commit}"
         return PretrainedBase(name, Hash(bytes.fromhex(self.id)), self.sizes.parameters)
+
+    @property
+    def title(self) -> str:
+        """Its name in messages on this machine. That of `base` cannot name a local file."""
+        return self.base.title if self.repository else self.hub_name or self.path.absolute().name
 
     @property
     def weights(self) -> list[Path]:
@@ -260,7 +265,10 @@ class Pretrained:
         arithmetic = self.arithmetic if arithmetic is None else arithmetic
         self.check_version(arithmetic)
         with self.open_tensors(on_progress=on_progress) as tensors:
-            return open_model(kind, self.architecture, tensors, arithmetic)
+            return self._open(kind, tensors, arithmetic)
+
+    def _open(self, kind: type[_M], tensors: Tensors, arithmetic: int) -> _M:
+        return open_model(kind, self.architecture, tensors, arithmetic)
 
     def load_image_encoder(self, arithmetic: int = VERSION) -> ImageEncoder:
         """Raises as `load`."""
@@ -274,7 +282,7 @@ class Pretrained:
         if arithmetic == 1:
             raise unsupported("its head needs version 2 of the exact pass")
         with self.open_tensors(head.layout.shapes(sizes.width, len(head.classes))) as tensors:
-            encoder = open_model(Encoder, sizes, tensors, arithmetic)
+            encoder = self._open(Encoder, tensors, arithmetic)
             return SequenceClassifier(encoder, head.layout, tensors)
 
     @contextmanager

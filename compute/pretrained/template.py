@@ -5,12 +5,11 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from pathlib import Path
 from typing import Any, Final, NoReturn
 
 import minijinja
 
-from compute.pretrained.config import malformed, read_text
+from compute.pretrained.config import ModelFile, malformed, read_text
 from p2p_aios.errors import Invalid
 
 ChatMessage = Mapping[str, str]
@@ -56,12 +55,13 @@ class ChatTemplate:
         Raises Invalid: `chat_template_missing`, `chat_malformed`, `pretrained_malformed`.
         """
         self.check()
+        refuse, today, messages, tools = self._expose((_refuse, _format_today, messages, tools))
         environment = minijinja.Environment(
             trim_blocks=True,
             lstrip_blocks=True,
             fuel=STEPS_MAX,
             filters={"tojson": _to_json},
-            globals={**self.names, "raise_exception": _refuse, "tools": None, "documents": None},
+            globals={**self.names, "raise_exception": refuse, "tools": None, "documents": None},
         )
         values: dict[str, Any] = {"messages": messages, "add_generation_prompt": is_open}
         source = self.source
@@ -75,7 +75,7 @@ class ChatTemplate:
             except minijinja.TemplateError:
                 # Only now: receipts depend on the text that a template gives without these two.
                 environment.add_test("iterable", lambda value: isinstance(value, Iterable))
-                text = environment.render_str(source, strftime_now=_format_today, **values)
+                text = environment.render_str(source, strftime_now=today, **values)
         except minijinja.TemplateError as fault:
             raise malformed(f"its chat template fails: {fault.kind}") from None
         except (TypeError, LookupError, ValueError):  # of a call that it has made
@@ -84,13 +84,17 @@ class ChatTemplate:
             raise malformed(f"its chat template writes over {RENDERED_CHARS_MAX} characters")
         return text
 
+    def _expose(self, value: Any) -> Any:
+        """Prepare values of Python for the template. That of a stranger gets less of them."""
+        return value
 
-def read_template(file: Path | None, settings: Mapping[str, Any]) -> ChatTemplate:
+
+def read_template(file: ModelFile | None, settings: Mapping[str, Any]) -> ChatTemplate:
     """From its own file, or else from the settings of the tokenizer."""
     return ChatTemplate(read_source(file, settings, "default"), read_token_names(settings))
 
 
-def read_source(file: Path | None, settings: Mapping[str, Any], name: str) -> str:
+def read_source(file: ModelFile | None, settings: Mapping[str, Any], name: str) -> str:
     """The template in this file, or else the one with this name. Empty if there is none."""
     source = settings.get("chat_template") if file is None else read_text(file)
     if isinstance(source, list):

@@ -12,14 +12,19 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import cached_property
 from itertools import takewhile
-from pathlib import Path
 from typing import Any, Final
 
 from tokenizers import Regex, Tokenizer, models, pre_tokenizers
 
 from compute.exact.transformer.architecture import ENCODER_VARIANTS
 from compute.pretrained.call_syntax import CallSyntax, find_call_syntax
-from compute.pretrained.config import DECODER_FAMILIES, malformed, read_settings, read_text
+from compute.pretrained.config import (
+    DECODER_FAMILIES,
+    ModelFile,
+    malformed,
+    read_settings,
+    read_text,
+)
 from compute.pretrained.pairs import EncodedPair, join_pair
 from compute.pretrained.template import (
     ChatMessage,
@@ -60,7 +65,7 @@ because receipts of AIOS 0.13 depend on it."""
 class TextCoder:
     """The tokenizer and the chat template of a model. All raise Invalid(`pretrained_malformed`)."""
 
-    def __init__(self, files: Mapping[str, Path], vocabulary: int, version: int = 2) -> None:
+    def __init__(self, files: Mapping[str, ModelFile], vocabulary: int, version: int = 2) -> None:
         """Read the files by this version of `tokenizer_settings`."""
         settings = read_settings(files.get("tokenizer_config.json"))
         if "added_tokens_decoder" not in settings:
@@ -118,6 +123,13 @@ class TextCoder:
     def added_tokens(self) -> dict[int, str]:
         added = self._tokenizer.get_added_tokens_decoder()
         return {number: token.content for number, token in added.items()}
+
+    @property
+    def rules(self) -> tuple[object, ...]:
+        """All that it has made of its files, to compare two readings."""
+        template = self._template
+        options = self._splits_names, self._splits_prompts, self._cut_side, self.stops, self.marks
+        return self._tokenizer.to_str(), template.source, template.tool_source, options
 
     def encode_texts(
         self, texts: Iterable[str], context: int, reads_names: bool = False, side: str = ""
@@ -341,7 +353,7 @@ class TextCoder:
             if number in special or (name.strip() and name in used)
         }
 
-    def _stops(self, files: Mapping[str, Path]) -> frozenset[int]:
+    def _stops(self, files: Mapping[str, ModelFile]) -> frozenset[int]:
         stops = [self._tokenizer.token_to_id(self._template.names.get("eos_token", ""))]
         for name in ("config.json", "generation_config.json"):
             given = read_settings(files.get(name)).get("eos_token_id")
@@ -361,7 +373,7 @@ def spell_byte_level(name: str) -> bytes:
     return name.encode(errors="surrogateescape")
 
 
-def _read_templates(files: Mapping[str, Path], settings: Mapping[str, Any]) -> ChatTemplate:
+def _read_templates(files: Mapping[str, ModelFile], settings: Mapping[str, Any]) -> ChatTemplate:
     """The usual one with that for tools. A file replaces all templates of the settings."""
     tools = read_source(files.get(TOOL_TEMPLATE), {} if TEMPLATE in files else settings, "tool_use")
     return replace(read_template(files.get(TEMPLATE), settings), tool_source=tools)

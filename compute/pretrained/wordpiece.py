@@ -1,13 +1,12 @@
 """The tokenizer of an older BERT or DistilBERT, which has only a list of its tokens."""
 
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any, Final
 
 from tokenizers import Tokenizer, decoders, models, normalizers, pre_tokenizers, processors
 
 from compute.exact.transformer.architecture import unsupported
-from compute.pretrained.config import malformed, read_text
+from compute.pretrained.config import ModelFile, malformed, read_text
 
 VOCABULARY: Final = "vocab.txt"
 _SPECIAL: Final = {
@@ -28,7 +27,7 @@ def is_wordpiece(config: Mapping[str, Any], settings: Mapping[str, Any]) -> bool
     return config.get("model_type") in ("bert", "distilbert")
 
 
-def read_wordpiece(path: Path, settings: Mapping[str, Any]) -> str:
+def read_wordpiece(path: ModelFile, settings: Mapping[str, Any]) -> str:
     """The tokenizer.json that transformers would make, before its settings for case and accents.
 
     Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.

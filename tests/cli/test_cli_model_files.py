@@ -26,4 +26,4 @@ def test_a_file_is_said_to_have_an_unsupported_format(run, tmp_path, monkeypatch
 
 def test_a_base_from_a_folder_has_the_name_of_the_folder(tmp_path):
     task = choose_model("embed", write_pretrained(tmp_path / "tuned", BERT))
-    assert task.title.startswith("tuned (the base ")
+    assert task.title == "tuned"

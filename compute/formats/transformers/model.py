@@ -1,16 +1,16 @@
 """A pretrained transformer: OWNER/NAME of Hugging Face, or a folder with `config.json`.
 
-No file travels with a job, which only names the base. Its settings are the rule of pooling, or
-null. The version of this format is that of the exact pass.
+A job only names the base; `folder` is the form that travels. Its settings are the rule of pooling,
+or null. The version of this format is that of the exact pass.
 """
 
 import os
 import re
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cached_property, partial
 from math import isqrt
 from pathlib import Path
-from typing import ClassVar, Final, Self
+from typing import Any, ClassVar, Final, Self
 
 from compute.answers.api import ModelUse, OpenedModel, skills_of
 from compute.answers.embedding import EmbedSkill
@@ -39,6 +39,7 @@ _Settings = EmbeddingRule | None
 @dataclass(frozen=True, kw_only=True, eq=False)
 class TransformersModel(OpenedModel):
     base: PretrainedBase
+    image: ImageFeature | None = None
     is_gguf: ClassVar[bool] = False
 
     @classmethod
@@ -55,16 +56,11 @@ class TransformersModel(OpenedModel):
             missing = "" if os.path.exists(name) else "; no such file exists"
             raise Invalid("unknown_model", why + missing)
         recorded = use.recorded if use.recorded and not use.recorded.blobs else None
-        stated = _read_settings(recorded) if recorded else None
+        stated = read_rule(recorded) if recorded else None
         check = partial(check_use, skill=use.skill, stated=stated)
         pretrained = open_base(name, use.on_progress, use.parameters_max, check=check)
         skill = use.skill or pretrained.skill
-        model = cls._of(
-            pretrained, _find_rule(pretrained, stated) if skill is Skill.EMBED else None
-        )
-        if not model.base.name:
-            place = Path(name) if cls.is_gguf else Path(name).resolve()  # A cache links to hashes.
-            model = replace(model, title=f"{place.name} ({model.title})")
+        model = cls._of(pretrained, find_rule(pretrained, stated) if skill is Skill.EMBED else None)
         if recorded and recorded.base and pretrained.with_id(recorded.base.id):
             # The same files may have several names.
             return replace(model, base=recorded.base)
@@ -86,20 +82,21 @@ class TransformersModel(OpenedModel):
         ):
             why = f"the engine {spec.engine.title} cannot run {spec.base.title}"
             raise Invalid("pretrained_unsupported", why)
-        rule, pretrained = _read_settings(spec), find_base(spec.base, allowed)
+        rule, pretrained = read_rule(spec), find_base(spec.base, allowed)
         # A part of version 1 may reach older programs, which refuse to open newer bases.
         pretrained.check_version(spec.engine.format_version)
-        return replace(cls._of(pretrained, rule), base=spec.base)
+        return replace(cls._of(pretrained, rule), base=spec.base, title=pretrained.base.title)
 
     @classmethod
-    def _of(cls, pretrained: Pretrained, rule: EmbeddingRule | None) -> Self:
+    def _of(cls, pretrained: Pretrained, rule: EmbeddingRule | None, **fields: Any) -> Self:
         base = pretrained.base
         model = cls(
-            title=base.title,
+            title=pretrained.title,
             settings=schema.encode_as(_Settings, rule),
             base=base,
             version=pretrained.arithmetic,
             embedding=rule,
+            **fields,
         )
         if rule is None or not pretrained.takes_images:
             return model
@@ -107,13 +104,29 @@ class TransformersModel(OpenedModel):
         sizes.check_side(side := isqrt(rule.tokens - 1) * sizes.patch)
         return replace(model, image=ImageFeature("image", base, side), row_work=sizes.work(side))
 
+    @property
+    def pretrained(self) -> Pretrained:
+        return find_base(self.base)
+
+    def brought(self) -> OpenedModel | None:
+        return None if self.base.name or self.is_gguf else self._packed
+
+    @cached_property
+    def _packed(self) -> OpenedModel:
+        from compute.formats.transformers.folder import FolderModel
+
+        return FolderModel.pack(self)
+
     def list_skills(self) -> list[ModelSkill]:
-        pretrained = find_base(self.base)
+        pretrained = self.pretrained
         if self.image is not None:
             return [PixelEmbedSkill(pretrained, self.version, self.image.side)]
         if self.embedding and not pretrained.architecture.is_decoder:
             # Even if it has a head, because release 0.13.0 embeds with such a model.
-            return [EmbedSkill(self.base, self.version)]
+            return [EmbedSkill(pretrained, self.version)]
+        return self._own_skills()
+
+    def _own_skills(self) -> list[ModelSkill]:
         return list(skills_of(self.base, arithmetic=self.version).values())
 
     def find_former(self) -> Self | None:
@@ -122,16 +135,17 @@ class TransformersModel(OpenedModel):
 
     @property
     def identity(self) -> tuple[str, str]:
-        return self.base.name or self.base.title, self.base.id.hex()
+        return self.base.name or self.title, self.base.id.hex()
 
 
-def _read_settings(spec: EngineSpec) -> EmbeddingRule | None:
+def read_rule(spec: EngineSpec) -> EmbeddingRule | None:
+    """Read the settings of a job."""
     rule: EmbeddingRule | None = schema.decode_as(_Settings, spec.settings)
     return rule
 
 
-def _find_rule(pretrained: Pretrained, stated: EmbeddingRule | None) -> EmbeddingRule:
-    """That of an image has a token for each patch, and one more."""
+def find_rule(pretrained: Pretrained, stated: EmbeddingRule | None) -> EmbeddingRule:
+    """Find how a model embeds. That of an image has a token for each patch, and one more."""
     if not pretrained.takes_images:
         return embedding_rule(pretrained, stated=stated)
     sizes = pretrained.image_architecture

@@ -1,0 +1,49 @@
+"""Batches with folders that no operator has allowed."""
+
+import shutil
+
+import pytest
+from safetensors.numpy import load_file
+
+from compute.batch.api import read_record
+from tests.jobs.buying import account, check_run, refusal
+from tests.jobs.inputs import ACT, CHAT, CLASSIFY, EMBED, RERANK, write_inputs
+from tests.jobs.network import job_network
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker")]
+
+
+@pytest.fixture(scope="module")
+def net(tmp_path_factory):
+    write_inputs(root := tmp_path_factory.mktemp("folders"))
+    with job_network(root, [root / "decoder"]) as network:
+        yield network
+
+
+@pytest.mark.parametrize(
+    ("command", "engine"),
+    [
+        (EMBED, "embed/folder"),
+        (RERANK, "rerank/folder"),
+        (ACT, "chat/folder"),
+        (CHAT, "chat/transformers"),
+    ],
+)
+def test_a_folder_travels_unless_the_network_accepts_it(net, aios, command, engine):
+    before, out = account(net), engine.replace("/", "-") + ".jsonl"
+    check_run(net, aios, command, aios(*command, "-o", out, "--yes"), before)
+    assert read_record(out).spec.engine.name == engine
+    verified = aios("verify", "job", out, "--all")
+    assert (verified["unaudited_parts"], verified["repeated"] > 0) == (0, True)
+
+
+def test_a_confidential_folder_reaches_no_disk_and_is_verified_after_a_move(net, aios):
+    before = account(net)
+    summary = aios(*CLASSIFY, "-o", "secret.csv", "--confidential", "--yes")
+    check_run(net, aios, CLASSIFY, summary, before)
+    secret = load_file("classifier/model.safetensors")["classifier.weight"].tobytes()
+    files = [path for path in net.layout.root.rglob("*") if path.is_file()]
+    assert not [path for path in files if secret in path.read_bytes()]
+    shutil.move("classifier", "moved")
+    assert "--model must name" in refusal(aios, "verify", "job", "secret.csv")
+    assert aios("verify", "job", "secret.csv", "--model", "moved", "--all")["repeated"] > 0
