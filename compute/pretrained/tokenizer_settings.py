@@ -104,9 +104,9 @@ def _apply_first(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> None:
 def _class_of(settings: Mapping[str, Any], config: Mapping[str, Any]) -> str:
     """The class that `AutoTokenizer` takes. It distrusts the one that a Qwen2 names."""
     named = settings.get("tokenizer_class") or config.get("tokenizer_class")
-    if named and config["model_type"] != "qwen2":
+    if named and config.get("model_type") != "qwen2":
         return str(named).removesuffix("Fast")
-    return _CLASSES.get(config["model_type"], "")
+    return _CLASSES.get(str(config.get("model_type")), "")
 
 
 def _set_prefix_space(tokenizer: Tokenizer, named: str, settings: Mapping[str, Any]) -> None:

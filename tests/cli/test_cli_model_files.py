@@ -9,7 +9,7 @@ from tests.compute.pretrained.tiny import BERT, write_pretrained
 
 
 @pytest.mark.usefixtures("node", "keys")
-@pytest.mark.parametrize("file", ["own.onnx", "./sk.joblib", "trees/xgboost.json"])
+@pytest.mark.parametrize("file", ["./own.model", "trees/xgboost.json"])
 def test_a_file_is_said_to_have_an_unsupported_format(run, tmp_path, monkeypatch, file):
     monkeypatch.chdir(tmp_path)
     Path("trees").mkdir()

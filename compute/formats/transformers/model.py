@@ -135,7 +135,7 @@ class TransformersModel(OpenedModel):
 
     @property
     def identity(self) -> tuple[str, str]:
-        return self.base.name or self.title, self.base.id.hex()
+        return self.base.name or self.base.title, self.base.id.hex()
 
 
 def read_rule(spec: EngineSpec) -> EmbeddingRule | None:

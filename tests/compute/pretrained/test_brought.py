@@ -100,7 +100,7 @@ def test_tensors_keep_their_types_across_the_ends_of_blobs(tmp_path, monkeypatch
 
 
 def test_paths_secrets_and_unused_tensors_stay_at_home(tmp_path):
-    plain, secret = pack_folder(open_pretrained(write_pretrained(tmp_path, BERT))), "/home/anna"
+    plain, secret = pack_folder(open_pretrained(write_pretrained(tmp_path, BERT))), "/srv/mine"
     change(tmp_path / "config.json", _name_or_path=secret, run={"folder": secret})
     change(tmp_path / "tokenizer_config.json", tokenizer_file=secret, use_auth_token=secret)
     (tmp_path / "trainer_state.json").write_text(secret)
@@ -133,7 +133,7 @@ def test_a_document_may_be_long_but_not_cut(chat):
     blobs = forge(chat, "tokenizer.json", filler="a" * (5 << 20)).blobs
     assert unpack_folder(blobs).sizes == chat.model.source.sizes
     for length in (0, 3, 50, -1):
-        with pytest.raises(Invalid):
+        with pytest.raises(Invalid, match=r"cbor|stated sizes"):
             decode_document(blobs[0][:length])
 
 
