@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
-from typing import TYPE_CHECKING, cast
+from typing import Any, cast
 
 from compute.answers.api import Engine, load_brought, open_blobs
 from p2p_aios.errors import Invalid
@@ -16,9 +16,6 @@ from p2p_aios.types.answers import (
 )
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.model import model_documents, pretrained_of
-
-if TYPE_CHECKING:
-    from compute.formats.onnx.model import OnnxModel
 
 
 def repeat_answer(asked: RepeatAnswer, inputs: Sequence[bytes]) -> Answered[AnswerRepeated]:
@@ -43,7 +40,8 @@ def repeat_brought(asked: RepeatBrought, inputs: Sequence[bytes]) -> Answered[An
     A model that does not load is a finding only in its trial, which costs no bond.
     """
     try:
-        with closing(cast("OnnxModel", load_brought(asked.model, tuple(inputs)))) as model:
+        # An ONNX model has `close`, which frees the memory of its sandbox at once.
+        with closing(cast(Any, load_brought(asked.model, tuple(inputs)))) as model:
             engine = Engine(model)
             if asked.question is None:
                 return Answered(AnswerRepeated(AnswerFinding(asked.model.id)))

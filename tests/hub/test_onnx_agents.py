@@ -270,8 +270,9 @@ def test_a_failing_sandbox_gives_no_finding(root, monkeypatch, failure, is_loade
         raise failure
 
     monkeypatch.setattr(SandboxDialogue, "ask", fail)
-    with pytest.raises(Unavailable):
+    with pytest.raises(Unavailable) as refusal:
         repeat_brought(RepeatBrought(agent_model(model), QUESTION), model.blobs)
+    assert refusal.value.code == "sandbox_ended"
 
 
 def test_a_newer_format_gives_no_finding(root):

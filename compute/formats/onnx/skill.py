@@ -115,7 +115,7 @@ class GraphSkill:
     def _output(self, asked: ReadQuestion, answer: Json) -> Json:
         """In the words of the agents that AIOS has trained."""
         classes = self._model.document.classes
-        output = {name: answer[name] for name in ("scores", "outputs") if name in answer}
+        output: Json = {name: answer[name] for name in ("scores", "outputs") if name in answer}
         if "probabilities" in answer:
             chosen = classes.index(str(answer["prediction"]))
             probabilities = np.array([*answer["probabilities"].values()])

@@ -57,7 +57,7 @@ export function readReceipt(shapes, text) {
     const isWrapped = isObject(value) && !("claim" in value);
     const { proofs: _, ...receipt } = Object(isWrapped ? value.receipt ?? value.receipts?.[0] : value);
     if (!isObject(receipt.claim)) throw new Error("it needs the objects `claim`, `input` and `output`");
-    if (receipt.claim.base && (!receipt.claim.agent || receipt.claim.base.parameters)) throw new UncheckableReceipt("No chain has its pretrained model, so check it with “aios verify answer --recompute”.");
+    if (receipt.claim.base && (!receipt.claim.agent || receipt.claim.base.parameters !== 0)) throw new UncheckableReceipt("No chain has its pretrained model, so check it with “aios verify answer --recompute”.");
     if (isWrapped && !value.receipt) throw new UncheckableReceipt("It has a list of receipts. Give one of them, or check all with “aios verify answer”.");
     if (whole(VERSION + 1)(receipt.claim.version)) throw new UncheckableReceipt("A newer AIOS has made it.");
     checkFields(receipt, RECEIPT);
