@@ -15,7 +15,7 @@ import trio
 from compute.contributor.requests import AgentHandler
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
-from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
+from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.types.engines import brought_inputs_max
 from p2p_aios.types.gateway import (
     AgentAnswer,
@@ -99,7 +99,8 @@ async def _answer(
         raise
     except AiosError as error:
         # The cause may tell something about the rows, so only this log gets it.
-        log.info("refused: %s", error, exc_info=error.__cause__)
+        level = logging.DEBUG if error.has(Trait.GONE) else logging.INFO
+        log.log(level, "refused: %s", error, exc_info=error.__cause__)
         return failure_of(0, error), ()
     except Exception as error:  # boundary: one job's failure must not end the agent
         log.exception("a job failed")

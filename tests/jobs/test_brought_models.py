@@ -147,7 +147,7 @@ class TestWithAnHonestWorker:
         assert set(Counter(call.args[2] for call in downloads.mock_calls).values()) == {1}
         assert sum(len(call.args[2]) > 1 for call in calls.mock_calls) <= worker.record.capacity
         assert "uploading the model" in phases
-        values = np.genfromtxt("public.csv", np.float32, delimiter=",", names=True)["value"]
+        values = np.genfromtxt("public.csv", np.float32, delimiter=",", skip_header=1, usecols=0)
         assert values.tolist() == (-WEIGHTS[:12]).tolist()
         aios("verify", "job", "public.csv", "--all")
 

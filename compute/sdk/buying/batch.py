@@ -17,6 +17,7 @@ from compute.batch.api import (
     RecordedPart,
     RowTask,
     WrittenOutput,
+    answer_own,
     following_passes,
     hash_source,
     identify_batch,
@@ -25,7 +26,6 @@ from compute.batch.api import (
     seal_key,
     write_record,
 )
-from compute.batch.calculating import answer_rows
 from compute.batch.parts import RowResult
 from compute.sdk.buying.confidential import secrecy
 from compute.sdk.buying.confidential.batch import ConfidentialBatch
@@ -150,14 +150,14 @@ class FileBatch:
         """Calculate on this machine. The output has the same bytes as that of `run`."""
 
         def calculate() -> Iterator[Sequence[RowResult]]:
-            done, spool, spec, blobs = 0, self._spool, self.task.spec, self.task.blobs
+            done, spool = 0, self._spool
             for block, (_, work_s) in zip(spool.blocks(), spool.estimates(), strict=True):
                 rows = block.questions
                 steps = 1 + int(work_s.sum() / LOCAL_STEP_S)
                 step = max(self.task.rows_together, -(-len(rows) // steps))
                 for start in range(0, len(rows), step):
                     on_rows(done + start, spool.count)
-                    yield answer_rows(spec, blobs, rows[start : start + step], None)
+                    yield answer_own(self.task, rows[start : start + step])
                 done += len(rows)
 
         output = self._open_output()
@@ -168,7 +168,7 @@ class FileBatch:
             from compute.pretrained.api import watching_loads  # Tables start sooner without it.
 
             with watching_loads(self.on_step):
-                answer_rows(self.task.spec, self.task.blobs, (), None)
+                answer_own(self.task, ())
         written = output.write(calculate())
         self._close_output(self._record, written)
         return summarize(self._out, written, None)

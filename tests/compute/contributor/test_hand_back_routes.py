@@ -30,6 +30,7 @@ from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.gateway import Gateway
 from p2p_aios.node.work.jobs import RUN_JOB
 from p2p_aios.node.work.kinds import make_tools
+from p2p_aios.node.work.worker_duties import choose_listing
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.activation import AdoptChapter
 from p2p_aios.types.compute import DeclineJob, DeclineReason, JobKind, RegisterWorker
@@ -179,7 +180,7 @@ async def test_a_worker_in_a_cluster_states_a_changed_list(tmp_path, monkeypatch
     ):
         nursery.start_soon(registration.watch_place, agent, client, None, AIOS)
         await rig.until(lambda: stated(rig).engines)
-        assert stated(rig) == WorkerTerms(list_engines(), AIOS)
+        assert stated(rig) == WorkerTerms(choose_listing(list_engines(), 0).engines, AIOS)
         assert contact(rig).node == await client.transit.node()
         nursery.cancel_scope.cancel()
 
@@ -219,7 +220,7 @@ async def test_the_price_holds_from_the_adoption_on(tmp_path, monkeypatch, caplo
         epoch = chain.tip.height // chain.params.epoch_blocks + 3
         await rig.solo.act((VALIDATOR, AdoptChapter(newest, epoch)))
         await rig.until(lambda: stated(rig).engines, 0.01)
-        assert stated(rig) == WorkerTerms(list_engines(), PAYMENT)
+        assert stated(rig) == WorkerTerms(choose_listing(list_engines(), 0).engines, PAYMENT)
         assert contact(rig).key == CAROL.public_key
         assert await finish(rig, cheap) == [DeclineReason.PRICE_TOO_LOW]
     assert caplog.text.count("--min-price has no effect yet") == 1

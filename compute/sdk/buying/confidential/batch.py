@@ -8,8 +8,7 @@ from typing import Final
 
 import trio
 
-from compute.batch.api import TableTask
-from compute.batch.calculating import answer_rows
+from compute.batch.api import TableTask, answer_own
 from compute.batch.encryption import PADDED_TO, EncryptedModel, PartCipher
 from compute.sdk.buying.confidential.parts import ConfidentialOrders
 from compute.sdk.buying.confidential.results import PartResults
@@ -106,7 +105,7 @@ class ConfidentialBatch(ConfidentialOrders, BatchOrders):
         return replace(super()._arguments(number), in_columns=self._spool.has_columns)
 
     def _prepare_check(self) -> None:
-        answer_rows(self._chosen.spec, self._chosen.blobs, (), None)
+        answer_own(self._chosen, ())
 
     def _least_payment(self, number: int) -> int:
         return self._terms.payment(self._journal.parts[number])

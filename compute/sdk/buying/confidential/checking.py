@@ -4,8 +4,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from secrets import SystemRandom
 
-from compute.batch.api import ColumnRows, EvenResults, RowResult, RowTask
-from compute.batch.calculating import answer_rows
+from compute.batch.api import ColumnRows, EvenResults, RowResult, RowTask, answer_own
 from compute.batch.concealing import concealing
 from p2p_aios.units import Hash
 
@@ -26,7 +25,7 @@ def check_copies(
 ) -> CheckedCopies:
     """Repeat a sample, and each row whose results differ, are errors or cannot be written.
 
-    The sample is drawn only now, when the workers have signed. Raises as `answer_rows`.
+    The sample is drawn only now, when the workers have signed. Raises as `answer_own`.
     """
     places = set(SystemRandom().sample(range(len(rows)), sample_rows))
     listed = [*copies.values()]
@@ -34,12 +33,12 @@ def check_copies(
         places.update(task.find_failed(results), _find_differences(listed[0], results))
     due, wrong, done = sorted(places), dict[Hash, int](), 0
     if due:  # An error in loading the model quotes no row, and so keeps its message.
-        answer_rows(task.spec, task.blobs, (), None)
+        answer_own(task, ())
     while done < len(due) and len(wrong) < len(copies):
         check_cancelled()
         own = due[done : done + task.rows_together]
         with concealing():  # The buyer may be a node, with a log.
-            truths = answer_rows(task.spec, task.blobs, _pick(rows, own), None)
+            truths = answer_own(task, _pick(rows, own))
         for place, truth in zip(own, truths, strict=True):
             for job, results in copies.items():
                 if results[place] != truth:
