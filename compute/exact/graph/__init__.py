@@ -7,8 +7,3 @@ group, or of length 1 if all rows share it. No operator can name that axis.
 for that. The `operators` are written in numpy, with the help of `registry`, `calls` and `hidden`.
 They use `loops` where the order of a sum or the speed matters, which `known` tests on each machine.
 """
-
-from typing import Final
-
-VERSION: Final = 1
-"""Of the operators: their bits, their errors and their charges."""
