@@ -12,10 +12,7 @@ from compute.exact.graph.known import checked_loops
 from compute.exact.graph.loops import reference
 from compute.exact.graph.program import Outcome, Program
 from compute.formats.onnx.importing import import_proto
-
-_DOMAINS = {"Tokenizer": "com.microsoft"} | dict.fromkeys(
-    ("StringNormalizer", "StringConcat", "RegexFullMatch", "TfIdfVectorizer"), ""
-)
+from compute.formats.onnx.importing.opsets import DOMAINS
 
 
 def node_model(operator: str, *feeds: Tensor, **attributes: Any) -> ModelProto:
@@ -24,7 +21,7 @@ def node_model(operator: str, *feeds: Tensor, **attributes: Any) -> ModelProto:
         for at, x in enumerate(feeds)
     ]
     names = ["label", "scores"] if operator.endswith("Classifier") else ["y"]
-    domain = _DOMAINS.get(operator, "ai.onnx.ml")
+    domain = DOMAINS.get(operator, "")
     node = helper.make_node(operator, [x.name for x in inputs], names, domain=domain, **attributes)
     outputs = list(map(helper.make_empty_tensor_value_info, names))
     versions = {"": 20, "ai.onnx.ml": 5 if operator == "TreeEnsemble" else 4, "com.microsoft": 1}

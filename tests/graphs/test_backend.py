@@ -33,6 +33,7 @@ from tests.graphs.cases import (
     shuffled,
     with_edges,
 )
+from tests.graphs.chains import ROWS, Chain
 
 pytestmark = pytest.mark.xdist_group("onnx_backend")
 
@@ -118,6 +119,29 @@ def test_a_row_gets_the_same_bits_error_and_cost_however_it_runs(name):
         print("seed", seed)
         results += check_laws(trial, random)
     assert results
+
+
+def check_chain(chain: Chain, random: Random) -> None:
+    """Compare rows alone with groups, also under a ceiling that some of them exceed."""
+    graph, feeds = chain.graph(), list(chain.feeds.values())
+    twin = replace(graph, constants=tuple(disguised(x, random) for x in graph.constants))
+    plain, compiled = Program(graph, reference), Program(twin, checked_loops())
+    assert plain.loading_cost == compiled.loading_cost
+    (first,) = run_together(plain, [x[:1] for x in feeds], CEILING)
+    assert not first.fault
+    ceiling = random.choice([CEILING, first.cost])
+    alone = [run_together(plain, [x[[row]] for x in feeds], ceiling)[0] for row in range(ROWS)]
+    assert fingerprint(alone[0]) == fingerprint(first)
+    for rows in (random.sample(range(ROWS), count) for count in (2, 3, ROWS)):
+        together = run_together(compiled, [disguised(x[rows], random) for x in feeds], ceiling)
+        assert list(map(fingerprint, together)) == [fingerprint(alone[row]) for row in rows]
+
+
+def test_a_row_gets_the_same_from_several_nodes_however_it_runs():
+    for seed in range(150):
+        print("seed", seed)
+        random = Random(seed)
+        check_chain(Chain(random, 8), random)
 
 
 def test_numpy_without_its_wide_instructions_gives_the_same_and_imports_nothing(pytestconfig):

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from compute.exact.graph.calls import Call
-from compute.exact.graph.form import RANK_MAX, Node, Tensor
+from compute.exact.graph.form import RANK_MAX, TEXT, Node, Tensor
 from compute.exact.graph.loops import Loops
 from compute.exact.graph.meter import CALL_WORK, NODE_WORK, Meter, check, count_values, failed
 from compute.exact.graph.registry import OPERATORS
@@ -14,6 +14,8 @@ MISFITS: Final = (ValueError, IndexError, OverflowError, ZeroDivisionError)
 """How numpy and Python refuse shapes and indices that do not fit."""
 _OUTPUT_WORK: Final = 16
 """For each value of an output, which may need fresh pages of memory, or a copy."""
+_TEXT_OUTPUT_WORK: Final = 256
+"""A copy of texts counts the references of each, wherever in memory it lies."""
 
 
 class Step:
@@ -65,7 +67,7 @@ class Step:
             check(y.ndim <= RANK_MAX + 1, "a tensor has too many axes")
             count = count_values(y.shape[1:])
             meter.hold(count * y.itemsize)
-            meter.spend(count * _OUTPUT_WORK)
+            meter.spend(count * (_TEXT_OUTPUT_WORK if y.dtype == TEXT else _OUTPUT_WORK))
             # A small view would keep a large array alive, which the meter has let go.
             is_small_view = getattr(y.base, "nbytes", 0) > 2 * y.nbytes
             outputs[value] = y.copy("K") if is_small_view else y

@@ -11,10 +11,14 @@ from compute.exact.graph.form import Tensor
 from compute.exact.graph.hidden import axis_of, check_one_type, known
 from compute.exact.graph.loops import Function, functions
 from compute.exact.graph.meter import CALL_WORK, PRODUCT_WORK, VALUE_WORK, check
-from compute.exact.graph.registry import Floats, Numbers, Singles, operator
+from compute.exact.graph.registry import Floats, Numbers, Singles, operator, types_of
 
 _GELU_SLOPE: Final = 1.5957691216057308
 """2 · √(2 / π)."""
+_LIMITS: Final = {
+    **{it: (np.iinfo(it).min, np.iinfo(it).max) for it in types_of("iu")},
+    **{it: (float(np.finfo(it).min), float(np.finfo(it).max)) for it in types_of("f")},
+}
 
 
 @operator("Relu")
@@ -28,8 +32,7 @@ def relu(call: Call, x: Numbers) -> Tensor:
 @operator("Clip")
 def clip(call: Call, x: Numbers, low: Numbers | None = None, high: Numbers | None = None) -> Tensor:
     check_one_type(x, low, high)
-    is_float = x.dtype.kind == "f"
-    least, most = (-np.inf, np.inf) if is_float else (np.iinfo(x.dtype).min, np.iinfo(x.dtype).max)
+    least, most = _LIMITS[x.dtype]
     least = least if low is None else known(low).item()
     most = most if high is None else known(high).item()
     if x.dtype == np.float32:

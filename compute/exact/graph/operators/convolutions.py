@@ -1,7 +1,7 @@
 """Convolutions. The terms of a sum go tap by tap, and within a tap by channel."""
 
 from math import prod
-from typing import Final
+from typing import Final, TypeAlias
 
 import numpy as np
 
@@ -19,6 +19,9 @@ from compute.exact.graph.windows import AutoPad, Axis
 _STRIP_PLACES: Final = 96
 _STRIP_VALUES: Final = 1 << 17
 """Windows are copied into a matrix for so many places at a time, or for about so many values."""
+_PACKED_VALUES_MIN: Final = 256
+_Factors: TypeAlias = Tensor | list[Tensor | Packed]
+"""A matrix for each group of channels."""
 
 
 @operator("Conv", weights=(1,))
@@ -81,12 +84,12 @@ def conv_transpose(
     width, taps = w.shape[1], prod(w.shape[2:])
     shape = (x.shape[1], *(axis.padded for axis in axes), group * width)
     call.make(shape, 2 * x.itemsize, 2 * VALUE_WORK)
-    call.make((taps,), 128, 0)
+    call.make((taps + 4 * group,), 128, 0)
     call.spend(group * (2 * NODE_WORK + taps * CALL_WORK))
     bias, y = _read_bias(b, shape[-1]), np.zeros((len(x), *shape), np.float32)
 
-    def prepare() -> list[Tensor | Packed]:
-        return [pack(call, own) for own in np.moveaxis(w, 1, -1).reshape(group, -1, taps * width)]
+    def prepare() -> _Factors:
+        return _pack_groups(call, np.moveaxis(w, 1, -1).reshape(group, -1, taps * width))
 
     sources, targets = np.split(windows.channels_last(x), group, -1), np.split(y, group, -1)
     for source, target, own in zip(sources, targets, call.prepared(w.size, prepare), strict=True):
@@ -119,8 +122,8 @@ def _by_channels(call: Call, padded: Tensor, axes: list[Axis], w: Tensor, bias: 
 def _by_products(call: Call, padded: Tensor, axes: list[Axis], w: Tensor, bias: Tensor) -> Tensor:
     groups, depth = padded.shape[-1] // w.shape[1], w[0].size
 
-    def prepare() -> list[Tensor | Packed]:
-        return [pack(call, own.T) for own in np.moveaxis(w, 1, -1).reshape(groups, -1, depth)]
+    def prepare() -> _Factors:
+        return _pack_groups(call, np.moveaxis(w, 1, -1).reshape(groups, -1, depth).mT)
 
     factors, pixels = call.prepared(w.size, prepare), padded.reshape(-1, w.shape[1])
     if groups == 1 and all(axis.taps == axis.stride == 1 for axis in axes):
@@ -133,6 +136,13 @@ def _by_products(call: Call, padded: Tensor, axes: list[Axis], w: Tensor, bias: 
             strip = pixels[group:].take(numbers, axis=0).reshape(-1, depth)
             y[first : first + step, group] = call.loops.matmul(strip, factors[group], own)
     return y
+
+
+def _pack_groups(call: Call, matrices: Tensor) -> _Factors:
+    """Lay out the weights. Tiny matrices share one array, as an object for each would be larger."""
+    if matrices[0].size < _PACKED_VALUES_MIN:
+        return call.loops.apply("factor", np.ascontiguousarray(matrices))
+    return [pack(call, own) for own in matrices]
 
 
 def _strip_places(depth: int) -> int:

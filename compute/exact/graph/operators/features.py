@@ -7,6 +7,7 @@ import numpy as np
 
 from compute.exact.graph import floats
 from compute.exact.graph.calls import Call
+from compute.exact.graph.casting import cast
 from compute.exact.graph.form import TEXT, Tensor
 from compute.exact.graph.hidden import check_rows
 from compute.exact.graph.meter import CALL_WORK, PRODUCT_WORK, VALUE_WORK, check
@@ -20,7 +21,7 @@ _LOWEST: Final = np.finfo(np.float32).min
 @operator("Scaler")
 def scaler(call: Call, x: Numbers, *, offset: Singles, scale: Singles) -> Tensor:
     call.make(x.shape[1:], 20, 3 * PRODUCT_WORK)
-    y: Tensor = (x if x.dtype.kind == "f" else x.astype(np.float32)) - _by_column(x, offset)
+    y: Tensor = (x if x.dtype.kind == "f" else cast(x, np.float32)) - _by_column(x, offset)
     y *= _by_column(x, scale)
     return y.astype(np.float32, copy=False)
 
@@ -46,9 +47,9 @@ def imputer(
 def normalizer(call: Call, x: Numbers, *, norm: Literal["MAX", "L1", "L2"] = "MAX") -> Tensor:
     """Divide each sample by its norm, unless that is zero. MAX is the largest value, with sign."""
     samples = as_samples(x)
-    call.make(x.shape[1:], 8, 3 * PRODUCT_WORK)
+    call.make(x.shape[1:], 12, 3 * PRODUCT_WORK)
     call.make(samples.shape[1:2], 12, floats.LINE_WORK)
-    y: Tensor = samples.astype(np.float32, copy=False)
+    y: Tensor = cast(samples, np.float32)
     if norm == "MAX":
         norms = np.where(np.isnan(y), _LOWEST, y).max(axis=2, keepdims=True, initial=_LOWEST)
     elif norm == "L1":
@@ -172,11 +173,11 @@ def feature_vectorizer(call: Call, *xs: Numbers, inputdimensions: Longs) -> Tens
     parts, widths = list(map(as_samples, xs)), inputdimensions.tolist()
     check(len({x.shape[1] for x in parts}) == 1 and min(widths) > 0, "the inputs do not fit")
     shape = parts[0].shape[1], sum(widths)
-    call.make(shape, 4, 2 * PRODUCT_WORK)
+    call.make(shape, 16, 2 * PRODUCT_WORK)
     call.spend(CALL_WORK * len(xs))
     y, start = np.zeros((max(map(len, xs)), *shape), np.float32), 0
     for x, width in zip(parts, widths, strict=True):
-        y[..., start : start + min(width, x.shape[2])] = x[..., :width]
+        y[..., start : start + min(width, x.shape[2])] = cast(x[..., :width], np.float32)
         start += width
     return y
 

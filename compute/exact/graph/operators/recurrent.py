@@ -93,6 +93,8 @@ class _Layer(ABC):
         for side, gates in enumerate(self._prepare(call, w, r, b)):
             with call.passing():
                 self._scan(call, side, gates, x, lengths, states[:, :, side], y[:, :, side])
+        if lengths is not None:
+            np.copyto(states, 0, where=lengths[:, None, :, None] == 0)
         if self.is_batch_first:
             return y.transpose(0, 3, 1, 2, 4), *states.swapaxes(2, 3)
         return y, *states

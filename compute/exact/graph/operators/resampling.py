@@ -41,9 +41,11 @@ _Coordinates: TypeAlias = Literal[
     "half_pixel", "half_pixel_symmetric", "pytorch_half_pixel", "align_corners", "asymmetric"
 ]
 _Rounding: TypeAlias = Literal["round_prefer_floor", "round_prefer_ceil", "floor", "ceil"]
+_HALF: Final = 0.5 + 1e-6
+"""A place that misses the middle by a rounding error is still a tie."""
 _ROUNDINGS: Final[dict[str, Callable[[Tensor], Tensor]]] = {
-    "round_prefer_floor": lambda places: np.ceil(places - 0.5),
-    "round_prefer_ceil": lambda places: np.floor(places + 0.5),
+    "round_prefer_floor": lambda places: np.ceil(places - _HALF),
+    "round_prefer_ceil": lambda places: np.floor(places + _HALF),
     "floor": np.floor,
     "ceil": np.ceil,
 }
@@ -75,8 +77,10 @@ def resize(
     named = range(1, x.ndim) if axes is None else axes_of(x, axes)
     olds = [x.shape[axis] for axis in named]
     targets = _find_targets(olds, scales, sizes, keep_aspect_ratio_policy)
+    if olds == [new for new, _ in targets]:
+        return x
     for axis, old, (new, scale) in zip(named, olds, targets, strict=True):
-        if new == old and scale == 1:
+        if new == old and (scale == 1 or antialias):
             continue
         check(old and new > 0, "an axis is empty")
         call.make((new,), 40, 4 * PRODUCT_WORK)

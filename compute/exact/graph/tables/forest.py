@@ -11,6 +11,7 @@ import numpy as np
 
 from compute.exact.compiling import compiled
 from compute.exact.graph.calls import Call
+from compute.exact.graph.casting import cast
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.meter import CALL_WORK, OBJECT_WORK, PRODUCT_WORK, check
 from compute.exact.graph.tables.lists import MISS_WORK, check_lists, check_range
@@ -93,7 +94,7 @@ class Forest:
         call.make(x.shape[1:], 12, PRODUCT_WORK)
         call.make((x.shape[1], self.targets), 32, 3 * PRODUCT_WORK)
         call.spend(x.shape[1] * self._work + 10 * CALL_WORK)
-        x = x if x.dtype.kind == "f" else x.astype(np.float32)
+        x = x if x.dtype.kind == "f" else cast(x, np.float32)
         samples = as_matrix(x, np.float64)
         sums = np.zeros((len(samples), self.targets), x.dtype)
         if call.loops.IS_COMPILED:

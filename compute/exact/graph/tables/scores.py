@@ -11,6 +11,7 @@ import numpy as np
 from compute.exact.compiling import compiled
 from compute.exact.graph import floats
 from compute.exact.graph.calls import Call
+from compute.exact.graph.casting import cast
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.meter import CALL_WORK, PRODUCT_WORK, VALUE_WORK, check
 
@@ -86,10 +87,10 @@ class Vectors:
     def _begin(self, call: Call, x: Tensor) -> tuple[Tensor, Tensor]:
         features, count = self._columns.shape
         check(x.shape[2] == features, f"the model takes {features:,} features")
-        call.make(x.shape[1:], 4, 2 * PRODUCT_WORK + _TERM_WORK * count)
+        call.make(x.shape[1:], 12, 2 * PRODUCT_WORK + _TERM_WORK * count)
         call.make((x.shape[1], count), 24, 2 * PRODUCT_WORK)
         call.spend(4 * CALL_WORK)
-        samples = as_matrix(x, np.float32)
+        samples = as_matrix(cast(x, np.float32), np.float32)
         return samples, np.zeros((len(samples), count))
 
 

@@ -56,7 +56,7 @@ def import_onnx(path: Path) -> ImportedModel:
 def import_proto(model: ModelProto, path: Path | None = None) -> ImportedModel:
     """Translate a parsed file. Raises Invalid: `graph_unsupported`, `graph_malformed`."""
     refusal = Refusal()
-    assembly = Assembly(model.graph, TensorReader(path, refusal), refusal)
+    assembly = Assembly(model, TensorReader(path, refusal), refusal)
     for draft in list_drafts(model):
         assembly.add(draft)
     graph = assembly.finish()
@@ -67,7 +67,7 @@ def import_proto(model: ModelProto, path: Path | None = None) -> ImportedModel:
         else _read_port(value, refusal)
         for value in model.graph.output
     )
-    refusal.check()
+    refusal.check(graph.nodes)
     check_graph(graph)
     metadata = {str(entry.key): str(entry.value) for entry in model.metadata_props}
     return ImportedModel(graph, inputs, outputs, assembly.find_classes(), metadata)

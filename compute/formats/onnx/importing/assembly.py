@@ -3,12 +3,19 @@
 from typing import Final, TypeAlias
 
 import numpy as np
-from onnx import GraphProto
+from onnx import ModelProto
 
 from compute.exact.graph.form import TYPES, Attribute, Graph, Node, Tensor
 from compute.exact.graph.operators import find_unsupported
 from compute.formats.onnx.importing.drafts import Draft, Name, outer_name
-from compute.formats.onnx.importing.opsets import Output, Term, Value, find_unknown, upgrade
+from compute.formats.onnx.importing.opsets import (
+    Output,
+    Term,
+    Value,
+    find_unknown,
+    settle_corners,
+    upgrade,
+)
 from compute.formats.onnx.importing.refusal import Refusal
 from compute.formats.onnx.importing.tensors import TensorReader
 from compute.formats.onnx.packing import malformed
@@ -21,7 +28,8 @@ _SCALARS: Final[dict[type, type]] = {int: np.int64, float: np.float32, str: obje
 
 
 class Assembly:
-    def __init__(self, graph: GraphProto, tensors: TensorReader, refusal: Refusal) -> None:
+    def __init__(self, model: ModelProto, tensors: TensorReader, refusal: Refusal) -> None:
+        graph, self._is_from_pytorch = model.graph, model.producer_name == "pytorch"
         self._tensors, self._refusal = tensors, refusal
         self._weights = {outer_name(it.name): it for it in graph.initializer}
         self._sparse = {outer_name(it.values.name) for it in graph.sparse_initializer}
@@ -49,6 +57,8 @@ class Assembly:
             value = self._dissolve(draft, term)
         else:
             term = upgrade(term, draft.opset)
+            if self._is_from_pytorch:
+                settle_corners(term)
             term.outputs = declared if is_split else draft.used_outputs
             self._append(term)
         for place, name in enumerate(draft.outputs[: draft.used_outputs]):

@@ -65,6 +65,20 @@ def upgrade(term: Term, opset: int) -> Term:
     return term
 
 
+def settle_corners(term: Term) -> None:
+    """Give sizes in place of scales to a Resize of PyTorch that aligns the corners.
+
+    PyTorch rounds a length before it aligns them. ONNX's tests do not, so `Resize` would refuse.
+    """
+    is_aligned = _has(term, "coordinate_transformation_mode", "align_corners")
+    if term.operator == "Resize" and is_aligned and "axes" not in term.attributes:
+        match term.inputs:
+            case [x, _, scales] | [x, _, scales, None] if scales is not None:
+                shape = _call("Shape", x)
+                lengths = _call("Mul", _call("CastLike", shape, scales), scales)
+                term.inputs = [x, None, None, _call("CastLike", lengths, shape)]
+
+
 def _as_inputs(names: tuple[str, ...], term: Term) -> Term:
     """Move attributes behind the inputs. An empty list counts as left out."""
     for name in names:

@@ -1,11 +1,16 @@
 """Collects all that keeps a model from running, so that one error names it, with remedies."""
 
 import re
+from collections.abc import Iterable
 from typing import Any, Final
 
 import numpy as np
 
-from compute.exact.graph.form import TYPES
+from compute.exact.graph.form import COST_MAX, TYPES, Node
+from compute.exact.graph.loops import reference
+from compute.exact.graph.meter import Meter
+from compute.exact.graph.operators import find_unsupported
+from compute.exact.graph.steps import Step
 from p2p_aios.errors import Invalid
 
 _CAUSES_MAX: Final = 200
@@ -49,10 +54,11 @@ class Refusal:
             self.add(f"the type {_TYPE_NAMES.get(number, number)}")
         return TYPES.get(number, np.dtype(np.float32))
 
-    def check(self) -> None:
+    def check(self, nodes: Iterable[Node]) -> None:
         """Raise Invalid(`graph_unsupported`) if there is a cause."""
         if not self._causes:
             return
+        self._try_loading(node for node in nodes if not find_unsupported(node))
         causes = sorted(self._causes)
         remedies = [
             remedy
@@ -64,3 +70,14 @@ class Refusal:
         why = f"the model uses what AIOS does not run: {'; '.join(causes)}."
         where = "docs/reference/onnx.md lists what runs"
         raise Invalid("graph_unsupported", " ".join((why, *remedies, where)), unsupported=causes)
+
+    def _try_loading(self, nodes: Iterable[Node]) -> None:
+        """Add the faults in trees, patterns and the like, as a refused graph is never loaded."""
+        meter = Meter(COST_MAX)
+        for node in nodes:
+            try:
+                with np.errstate(all="ignore"):
+                    Step(node, 0, reference, meter)
+            except Invalid as fault:
+                if fault.code != "row_too_costly":
+                    self.add(f"{node.operator}: {fault.message}")
