@@ -13,7 +13,7 @@ import numpy as np
 from compute.exact.graph.calls import PREPARING_WORK
 from compute.exact.graph.form import NODE_VALUES_MAX, NODES_MAX, TEXT, Cost, Graph, Tensor
 from compute.exact.graph.loops import Loops
-from compute.exact.graph.meter import NODE_WORK, Meter, unsupported
+from compute.exact.graph.meter import CALL_WORK, NODE_WORK, Meter, unsupported
 from compute.exact.graph.operators import find_unsupported
 from compute.exact.graph.steps import Step, row_bytes
 from p2p_aios.errors import Invalid
@@ -71,21 +71,23 @@ def load_graph(graph: Graph, loops: Loops) -> LoadedGraph:
     last_steps = {value: step for step in steps for value in (*step.inputs, *step.outputs)}
     for value in last_steps.keys() - constants.keys() - set(graph.outputs):
         last_steps[value].last_uses.append(value)
-    work = min(meter.work, meter.ceiling.work) + NODE_WORK * len(graph.nodes)
+    links = sum(len(node.inputs) + node.outputs for node in graph.nodes)
+    binding = 2 * (NODE_WORK * len(graph.nodes) + CALL_WORK * links)
+    work = min(meter.work, meter.ceiling.work) + binding
     return LoadedGraph(steps, constants, Cost(work, meter.peak_bytes))
 
 
 def _bind(graph: Graph, loops: Loops, meter: Meter) -> list[Step]:
     steps, count = [], graph.inputs + len(graph.constants)
-    faults: dict[str, str] = {}
+    faults = set()
     for node in graph.nodes:
         try:
             steps.append(Step(node, count, loops, meter))
         except Invalid as fault:
-            faults.setdefault(node.operator, f"{node.operator}: {fault.message}")
+            faults.add(f"{node.operator}: {fault.message}")
         count += node.outputs
     if faults:
-        raise unsupported(f"these nodes do not run: {'; '.join(faults.values())}")
+        raise unsupported(f"these nodes do not run: {'; '.join(sorted(faults))}")
     return steps
 
 
