@@ -1,4 +1,4 @@
-"""The machines of a real Ray cluster find a hub's GGUF file, and give the same answer."""
+"""The machines of a real Ray cluster run a hub's GGUF or ONNX file, and give the same answer."""
 
 import json
 import subprocess
@@ -11,6 +11,7 @@ from compute.hub.following import open_served_base
 from p2p_aios.system.children import child_environment
 from p2p_aios.types.answers import ModelQuestion, Skill
 from tests.compute.pretrained.gguf_models import write_gguf
+from tests.hub.onnx_files import write_onnx_files
 from tests.live.raylets import two_machines
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
@@ -21,21 +22,37 @@ from compute.hub.following import open_served_base
 from compute.hub.replicas import count_machines, open_replica
 from p2p_aios.types.answers import ModelQuestion, Skill
 
-address, token, file, chat = sys.argv[1:]
+address, token, file, skill, input = sys.argv[1:]
 count_machines(address, Path(token))
 engine = open_replica(open_served_base(file).model)
-step = engine.step({0: ModelQuestion(Skill.CHAT, chat.encode())}).get(0)
+step = engine.step({0: ModelQuestion(Skill[skill], input.encode())}).get(0)
 while not (step and step.require().digest):
     step = engine.step({}).get(0)
 print(type(engine).__name__, step.digest.hex())
 """
 
 
-def test_a_replica_answers_from_a_gguf_file(tmp_path):
-    file = str(write_gguf(tmp_path / "tiny.gguf"))
-    chat = json.dumps({"messages": [{"role": "user", "content": "a"}], "max_tokens": 3})
-    here = Engine(open_served_base(file).model).answer(ModelQuestion(Skill.CHAT, chat.encode()))
-    with two_machines() as cluster:
-        command = [sys.executable, "-c", ASKING, cluster.address, cluster.token_file, file, chat]
-        printed = subprocess.check_output(command, text=True, env=child_environment())
+@pytest.fixture(scope="module")
+def cluster():
+    with two_machines() as started:
+        yield started
+
+
+def check_replica(cluster, file, skill, arguments):
+    input = json.dumps(arguments)
+    here = Engine(open_served_base(str(file)).model).answer(ModelQuestion(skill, input.encode()))
+    words = [cluster.address, cluster.token_file, file, skill.name, input]
+    command = [sys.executable, "-c", ASKING, *words]
+    printed = subprocess.check_output(command, text=True, env=child_environment())
     assert f"_RemoteEngine {here.digest.hex()}" in printed
+
+
+def test_a_replica_answers_from_a_gguf_file(cluster, tmp_path):
+    chat = {"messages": [{"role": "user", "content": "a"}], "max_tokens": 3}
+    check_replica(cluster, write_gguf(tmp_path / "tiny.gguf"), Skill.CHAT, chat)
+
+
+def test_a_replica_answers_from_an_onnx_model_without_its_tokenizer(cluster, tmp_path):
+    write_onnx_files(tmp_path)
+    text = {"text": "bad", "text_tokens": {"input_ids": [2]}}
+    check_replica(cluster, tmp_path / "moods", Skill.DECIDE, text)

@@ -145,6 +145,11 @@ class TokenGraphSkill(GraphSkill):
             raise malformed(
                 "the model's tokenizer is not here; give the tokens, and no text", "text"
             )
+        # A deeply nested value could pass here and fail at a validator, which costs the bond.
+        read_text({"text": arguments["text"]})
+        check_names(tokens, [*(own.name for own in self._inputs), _CUT])
+        if tokens.get(_CUT, True) is not True:
+            raise malformed(f"`{_CUT}` can only be true", TOKENS)
         super().read(tokens)
         return arguments
 

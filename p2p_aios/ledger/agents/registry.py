@@ -4,6 +4,7 @@ import re
 from dataclasses import replace
 from typing import Final
 
+from p2p_aios.codec.cid import is_cid
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.agents.disputes import check_room, open_trial
@@ -40,6 +41,7 @@ from p2p_aios.types.agents import (
     RetireAgent,
     WithdrawAgentBond,
 )
+from p2p_aios.types.engines import ENGINE_NAME
 from p2p_aios.types.model import is_exact
 from p2p_aios.types.model_records import check_name
 from p2p_aios.units import Address, Amount, Height
@@ -60,6 +62,8 @@ def check_registration(state: State, sender: Address, spec: RegisterAgent) -> No
             raise Invalid("agent_malformed", "an agent that brings a model names only its blobs")
         if not (files.engine.is_brought and files.brought_mib):
             raise Invalid("agent_malformed", "a brought model must state its format and its size")
+        if not (ENGINE_NAME.fullmatch(files.engine.name) and all(map(is_cid, files.blobs))):
+            raise Invalid("agent_malformed", "the engine or a CID of its model is malformed")
         if spec.bond:  # Trials must leave room for the disputes of answers.
             check_room(state, DISPUTES_OPEN_MAX // 2)
     elif spec.channel is not None and spec.model is None:

@@ -45,6 +45,8 @@ def test_only_version_4_takes_a_brought_model():
         {"model": 1},
         {"brought": replace(MODEL, spec=replace(SPEC, brought_mib=0))},
         {"channel": "loans"},
+        {"brought": replace(MODEL, spec=replace(SPEC, blobs=(b"x" * 36,)))},
+        {"brought": replace(MODEL, spec=replace(SPEC, engine=EngineId("<b>/onnx", 1, 1)))},
         {"brought": replace(MODEL, spec=replace(SPEC, blobs=()))},
         {"brought": replace(MODEL, spec=replace(SPEC, engine=EngineId("<b>", 1, 1)))},
         {"brought": replace(MODEL, spec=replace(SPEC, base=PretrainedBase("", ZERO_HASH, 1)))},
