@@ -11,7 +11,8 @@ of the same kind, or else of Arrow, with a row for each: the columns in `keep`, 
 Whoever can read the network can read what the model gets and returns. With `confidential=True`,
 which `train` refuses, each part is encrypted for its worker, who can be anybody unless you name
 `workers`. `max_cost`, in AIOS, agrees to that and bounds the price: without it nothing is sent. The
-same call goes on after an interruption, and pays nothing twice.
+same call goes on after an interruption, and pays nothing twice. A local model that the network
+lacks is sent too, and has the same readers.
 
 All functions take the fields of `JobWishes`, such as `local`, `quote` and `cancel`, and raise
 AiosError. They also work under a running event loop. See docs/computing/python.md.

@@ -6,16 +6,18 @@ from dataclasses import dataclass, field, replace
 from itertools import accumulate
 from math import prod
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final, Self, cast
 
 import numpy as np
 from numpy.typing import NDArray
 
 from compute.exact.transformer import VERSION
 from compute.exact.transformer.architecture import Architecture, unsupported
-from compute.exact.transformer.encoder import Encoder, EncoderNetwork
+from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
+from compute.exact.transformer.image_encoder import ImageEncoder, ImageNetwork
 from compute.exact.transformer.layers import States, Tensors
+from compute.exact.transformer.lora import LoraFactors
 from compute.pretrained.brought.document import (
     BLOB_BYTES,
     decode_document,
@@ -39,6 +41,9 @@ DECODER_WORK_MAX: Final = 1 << 43
 """Multiplications for the longest row. Attention can make them many, even with few weights."""
 HEAD_WIDTH_MIN: Final = 32
 """A narrower head is counted as so wide, because its softmax costs the same."""
+ADDED_BYTES_MAX: Final = 2 << 30
+"""Of the attention cache for the longest row, and of the padding of thin matrices."""
+_PANEL_WIDTH_MAX: Final = 64
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
@@ -62,19 +67,37 @@ class BroughtFolder(Pretrained):
 
     def _open(self, kind: Any, tensors: Tensors, arithmetic: int) -> Any:
         model = super()._open(kind, tensors, arithmetic)
-        if kind is not Encoder:
-            return model
-        return Encoder(cast(EncoderNetwork, _LayerByLayer(model.network, self.on_step)))
+        stoppable = _LayerByLayer if kind is Encoder else _PassByPass
+        return kind(stoppable(model.network, self.on_step))
+
+    def load_image_encoder(self, arithmetic: int = VERSION) -> ImageEncoder:
+        network = super().load_image_encoder(arithmetic).network
+        return ImageEncoder(cast(ImageNetwork, _PassByPass(network, self.on_step)))
 
 
-class _LayerByLayer:
-    """An `EncoderNetwork` that can be stopped: subnormal weights make a pass far slower."""
+class _PassByPass:
+    """The network of a decoder or of images, which can be stopped before each pass."""
 
-    def __init__(self, network: EncoderNetwork, on_step: Callable[[], None]) -> None:
+    def __init__(self, network: Any, on_step: Callable[[], None]) -> None:
         self._network, self._on_step = network, on_step
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._network, name)
+
+    def adapted(self, factors: LoraFactors) -> Self:
+        return type(self)(self._network.adapted(factors), self._on_step)
+
+    def embedded(self, *tokens: object) -> Any:
+        self._on_step()
+        return self._network.embedded(*tokens)
+
+    def embed(self, *patches: object) -> Any:
+        self._on_step()
+        return self._network.embed(*patches)
+
+
+class _LayerByLayer(_PassByPass):
+    """An `EncoderNetwork` that can be stopped: subnormal weights make a pass far slower."""
 
     def run(self, x: States, lengths: Sequence[int], layers: range) -> States:
         for layer in layers:
@@ -108,7 +131,7 @@ class _BlobWeights(SafetensorsFormat):
 def unpack_folder(blobs: Sequence[bytes], on_step: Callable[[], None] = lambda: None) -> Pretrained:
     """Check and open what `pack_folder` has made. The sandbox starts with the first text.
 
-    on_step: called before each text and each layer of its encoder. It may raise to stop the work.
+    on_step: called before each text, pass, and layer of a text encoder. It may raise to stop them.
     Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`, and as `schema.decode`.
     """
     document = decode_document(blobs[0])
@@ -120,6 +143,7 @@ def unpack_folder(blobs: Sequence[bytes], on_step: Callable[[], None] = lambda: 
     else:
         architecture, coder = sizes, cast(TextCoder, SandboxedCoder(blobs[0], on_step))
     _check_work(sizes)
+    _check_memory(sizes)
     model = BroughtFolder(
         *(Path(os.devnull), None, architecture, {}, coder),
         images=images,
@@ -157,6 +181,16 @@ def _check_work(sizes: Architecture | ImageArchitecture) -> None:
         raise unsupported(
             f"a row of its {tokens:,} tokens is too much work for a model that travels with a job"
         )
+
+
+def _check_memory(sizes: Architecture | ImageArchitecture) -> None:
+    matrices = (shape for shape in sizes.shapes().values() if len(shape) == 2)
+    values = sum(-outputs % _PANEL_WIDTH_MAX * inputs for outputs, inputs in matrices)
+    if isinstance(sizes, Architecture) and sizes.is_decoder:
+        head = max(sizes.head_width, _PANEL_WIDTH_MAX) * max(sizes.context, _PANEL_WIDTH_MAX)
+        values += 2 * sizes.layers * sizes.key_heads * head
+    if 4 * values > ADDED_BYTES_MAX:
+        raise unsupported("its shapes need too much memory for a model that travels with a job")
 
 
 def _find_weights(shapes: Shapes, types: Sequence[str], blobs: Sequence[bytes]) -> _BlobWeights:

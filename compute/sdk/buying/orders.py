@@ -120,6 +120,11 @@ class JobOrders(ABC):
     async def read_offers(self) -> BatchOffers:
         return await self._watch.read_offers(GetOffers(self._chosen.spec.fetched_base))
 
+    async def is_base_known(self) -> bool:
+        """Tell whether a worker or enough validators accept the base by its id."""
+        offers = await self._watch.read_offers(GetOffers(self._chosen.spec.fetched_base))
+        return bool(offers.workers) or offers.is_audited
+
     async def find_workers(
         self, payment: int = 0, account: Address | None = None
     ) -> list[BatchOffer]:

@@ -88,8 +88,11 @@ async def find_offered(wanted: RowTask, open_orders: OpenOrders, *, may_bring: b
     try:
         return await _find_version(wanted, orders)
     except Invalid as refusal:
+        # That its workers are gone for now must not publish a folder that operators have.
+        if not may_bring or orders.tariff.version < 5 or await orders.is_base_known():
+            raise
         try:
-            if may_bring and orders.tariff.version >= 5 and (brought := await bring_folder(wanted)):
+            if brought := await bring_folder(wanted):
                 found = await _find_version(brought, await open_orders(brought.fallbacks[0]))
                 found.notes.append(f"the network lacks {wanted.title}, so its weights are sent")
                 return found

@@ -6,12 +6,14 @@ from base64 import b64encode
 from dataclasses import replace
 
 import ml_dtypes
+import numpy as np
 import pytest
 import trio
 from safetensors.numpy import load_file, save_file
 
 from compute.batch.api import choose_model
 from compute.batch.calculating import answer_rows, open_engine
+from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.pretrained.api import find_base, open_pretrained, pack_folder, unpack_folder
 from compute.pretrained.brought import packing, sandboxed, unpacking
 from compute.pretrained.brought.document import decode_document, encode_document
@@ -30,6 +32,7 @@ TEXTS = [{"text": "Wörld [SEP] 北京"}, {"text": "long " * 99}, {"text": "\ud8
 MESSAGES = [{"role": "user", "content": "a <|end|>"}]
 CHAT = {"messages": MESSAGES, "max_tokens": 5}
 CHATS = [CHAT, CHAT | {"logprobs": 2, "temperature": 1}, CHAT | {"schema": {"type": "boolean"}}, {}]
+THIN = {"hidden_size": 1, "num_hidden_layers": 256, "head_dim": 32, "max_position_embeddings": 1024}
 CASES = {
     "mpnet": ("embed", lambda path: write_pretrained(path, tiny.MPNET), TEXTS),
     "images": ("embed", write_image_model, [{"pixels": b64encode(b"abc" * 1024).decode()}]),
@@ -119,6 +122,8 @@ def test_paths_secrets_and_unused_tensors_stay_at_home(tmp_path):
             {"num_attention_heads": 8192, "head_dim": 2, "max_position_embeddings": 8192},
             "much work",
         ),
+        (THIN | {"num_key_value_heads": 256, "num_attention_heads": 256}, "much memory"),
+        (THIN | {"intermediate_size": 32768}, "much memory"),
         ({"model_type": "vit"}, "is missing"),
         ({"filler": "a" * (4 << 20)}, "is larger than"),
         ({"model_type": []}, "its architecture"),
@@ -176,7 +181,21 @@ def test_a_slow_pattern_ends_only_the_sandbox(chat, monkeypatch):
 def test_an_encoder_can_be_stopped_at_each_layer(tmp_path):
     blobs, steps = pack_folder(open_pretrained(write_classifier(tmp_path))), []
     unpack_folder(blobs, lambda: steps.append(1)).load_classifier().logits([[1, 2]])
-    assert len(steps) == BERT["num_hidden_layers"]
+    assert len(steps) == 1 + BERT["num_hidden_layers"]
+
+
+def test_the_opening_of_a_template_can_be_stopped(chat):
+    steps = []
+    decoder = unpack_folder(chat.blobs, lambda: steps.append(1)).load(Decoder).adapted({})
+    decoder.next_logits([1, 2], KeyValueCache())
+    assert steps == [1]
+
+
+def test_an_image_encoder_can_be_stopped_between_its_passes(tmp_path):
+    blobs, steps = pack_folder(open_pretrained(write_image_model(tmp_path))), []
+    encoder = unpack_folder(blobs, lambda: steps.append(1)).load_image_encoder()
+    encoder.embed(np.zeros((600, 32, 32, 3), np.uint8))
+    assert len(steps) > 1
 
 
 def test_a_template_cannot_print_what_differs_between_machines(chat):
