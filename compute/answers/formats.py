@@ -84,7 +84,7 @@ class OpenedModel(ABC):
 
     @classmethod  # noqa: B027
     def check_name(cls, name: str) -> None:
-        """Refuse a file that it recognizes only to say how to convert it. Raises Invalid."""
+        """Refuse a file that must be converted first, and say how. Raises Invalid."""
 
     @classmethod
     @abstractmethod
@@ -138,7 +138,17 @@ class OpenedModel(ABC):
 def recognize_format(name: str) -> str | None:
     """Find the format of the model that a user names. A broken one is logged and left out."""
     # Looking for those of other packages takes a tenth of a second.
-    return _recognize(name, FORMATS) or _recognize(name, list_formats())
+    return _recognize(name, FORMATS) or _recognize(name, list_formats()) or _find_refusing(name)
+
+
+def _find_refusing(name: str) -> str | None:
+    """The format that says how to convert a file which none runs."""
+    for format, entry in FORMATS.items():
+        try:
+            load_code(entry.code).check_name(name)
+        except Invalid:
+            return format
+    return None
 
 
 def _recognize(name: str, formats: Mapping[str, FormatEntry]) -> str | None:
@@ -175,8 +185,8 @@ def load_spec(
 
 def check_model_file(name: str) -> None:
     """Let the format of a file refuse it, as `OpenedModel.check_name`."""
-    if os.path.isfile(name) and (format := _recognize(name, FORMATS)):
-        load_code(FORMATS[format].code).check_name(name)
+    if os.path.isfile(name) and (format := recognize_format(name)):
+        load_code(find_format(format).code).check_name(name)
 
 
 def cannot(skill: Skill, format: str = "") -> Invalid:

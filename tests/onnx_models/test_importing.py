@@ -107,13 +107,13 @@ def test_an_old_form_means_what_it_means_in_onnx_runtime(opset, nodes):
 
 def test_names_metadata_and_dead_nodes_leave_no_trace():
     model = parse("secret = Neg(x) dead = RandomNormalLike(x) b = Identity(secret) y = Abs(b)")
-    model.doc_string = model.graph.node[0].name = model.graph.node[0].doc_string = "/home/ada"
-    helper.set_model_props(model, {"source": "/home/ada"})
+    model.doc_string = model.graph.node[0].name = model.graph.node[0].doc_string = "C:/Users/ada"
+    helper.set_model_props(model, {"source": "C:/Users/ada"})
     model.graph.initializer.append(numpy_helper.from_array(np.ones(3, np.float16), "unused"))
     model.graph.input.append(helper.make_tensor_value_info("unused", 10, [3]))
     assert blobs_of(model) == blobs_of(parse("a = Neg(x) y = Abs(a)"))
     imported = import_proto(model)
-    assert imported.metadata == {"source": "/home/ada"}
+    assert imported.metadata == {"source": "C:/Users/ada"}
     assert imported.inputs == (("x", np.float32, (None, 2, 5, 6)),)
     assert imported.outputs == (("y", np.float32, None),)
 

@@ -136,4 +136,4 @@ def test_scores_are_those_of_scikit_learn(aios):
 def test_a_pickle_gets_the_lines_that_export_it(aios, line):
     Path("forest").write_bytes(pickle.dumps({"trees": []}))
     table("a,b", "1,2")
-    assert "skl2onnx.to_onnx" in aios(line, 1).err
+    assert "\n    import onnx, skl2onnx\n    onnx.save(skl2onnx.to_onnx" in aios(line, 1).err

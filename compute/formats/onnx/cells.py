@@ -1,16 +1,18 @@
 """Reads the cells of a table for one input. An empty one is NaN, or an empty text."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from compute.batch.api import RowError
 from compute.exact.graph.form import Tensor
+from compute.exact.quantize import Int64s
 from compute.features.api import naming_cell, read_values, transform
 from compute.features.cells import as_text, value_key
-from compute.features.document import DateFeature, NumberFeature, TextFeature
+from compute.features.document import DateFeature, NumberFeature, TextFeature, VectorFeature
 from compute.formats.onnx.matching import lacking_columns
 from compute.formats.onnx.rows import encode_cells, encode_single
 from compute.formats.onnx.values import describe_range, fit_shape, narrow, read_value
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 
 RowErrors = dict[int, RowError]
 """By the places of their rows. A row keeps its first."""
+_UNKNOWN: Final = "none of the model's categories; are they rare, or spelled in another way?"
+_MISSING: Final = "missing, and the model gets NaN"
 
 
 class InputReader:
@@ -32,9 +36,16 @@ class InputReader:
 
     def __init__(self, model: "Companions", place: int, names: list[str]) -> None:
         self.names, self._model, self._input = names, model, model.document.inputs[place]
-        self._feature = model.features.features[place] if model.features else None
+        feature = model.features.features[place] if model.features else None
+        self._feature = None if isinstance(feature, VectorFeature) else feature
         self.takes_texts = self._input.is_text or isinstance(self._feature, TextFeature)
         self.has_notation = getattr(self._feature, "notation", None) is not None
+        self.spelled: dict[str, pa.ChunkedArray] = {}
+        """The last slice, as the features of an export of AIOS read it."""
+        self._categories = [model.categories.get((place, at)) for at in range(len(names))]
+        self._odd_rows: dict[tuple[str, str], Tensor] = {}
+        self._odd_counts: dict[tuple[str, str], tuple[int, int]] = {}
+        self._rows = 0
 
     def read(
         self, table: ScannedTable, part: pa.Table, start: int, errors: RowErrors
@@ -48,20 +59,56 @@ class InputReader:
             alone = replace(features, features=(self._feature,))
             words = transform(alone, pa.table({self._feature.name: first}), start)
             return encode_cells(words[:, np.newaxis])
-        if len(self.names) == 1 and pa.types.is_nested(first.type):
+        if len(self.names) == 1 and pa.types.is_nested(first.type) and not self._feature:
             return self._read_lists(first, errors)
         if len(self.names) == 1 and own.size > 1:
             raise lacking_columns([own], [name for name in table.types if name])
         shape, columns = fit_shape(own, (len(self.names),)), list[Any]()
-        for name in self.names:
+        for name, known in zip(self.names, self._categories, strict=True):
             with naming_cell(name, start):
                 if own.is_text:
-                    columns.append(as_text(part[name]).cast(pa.string()))
+                    columns.append(self._read_texts(name, part[name], known))
                 else:
-                    columns.append(self._read_numbers(table, name, part[name], errors))
+                    columns.append(x := self._read_numbers(table, name, part[name], errors))
+                    self._mark_numbers(name, x, known)
         if own.is_text:
             return columns
         return encode_cells(np.stack(columns, axis=1).reshape(len(part), *shape))
+
+    def count_odd(self, start: int, places: Int64s) -> None:
+        """Count the gaps and unknown categories in these rows of the last slice."""
+        self._rows += len(places)
+        for problem, is_odd in self._odd_rows.items():
+            if len(odd := places[is_odd[places]]):
+                count, first = self._odd_counts.get(problem, (0, start + int(odd[0])))
+                self._odd_counts[problem] = count + len(odd), first
+
+    def describe_odd(self) -> list[str]:
+        """Make notes as `OddValueTally`. They repeat no value, which may be private."""
+        return [
+            f"{n:,} of {self._rows:,} values of {quoted(name)} are {why} (first in row {at + 1})"
+            for (name, why), (n, at) in self._odd_counts.items()
+        ]
+
+    def _mark_numbers(self, name: str, x: Tensor, known: set[Any] | None) -> None:
+        if known:
+            self._odd_rows[name, _UNKNOWN] = ~np.isin(x, [*known]) & ~np.isnan(x)
+        if not (self._model.is_ours or self._model.operators & {"Imputer", "IsNaN"}):
+            self._odd_rows[name, _MISSING] = np.isnan(x)
+
+    def _read_texts(
+        self, name: str, column: pa.ChunkedArray, known: set[Any] | None
+    ) -> pa.ChunkedArray:
+        """Our reader drops the blank of `, Oslo`. pandas keeps it, so a model may need it."""
+        texts = as_text(column).cast(pa.string())
+        if self._feature:
+            self.spelled[self._feature.name] = texts
+        if not known:
+            return texts
+        keys = sorted(known)
+        places = pc.index_in(texts, pa.array([*keys, *map(str.strip, keys)]))
+        self._odd_rows[name, _UNKNOWN] = places.is_null().to_numpy()
+        return pc.coalesce(pc.take(pa.array(keys * 2), places), texts)
 
     def _read_lists(self, column: pa.ChunkedArray, errors: RowErrors) -> list[pa.Array]:
         own, rows = self._input, []
@@ -80,7 +127,7 @@ class InputReader:
         if pa.types.is_integer(kind) and dtype.kind != "f":
             x, is_unfit = narrow(column.fill_null(0).to_numpy(), dtype)
             is_unfit |= column.is_null().to_numpy()
-        elif pa.types.is_integer(kind) or pa.types.is_floating(kind):
+        elif (pa.types.is_integer(kind) or pa.types.is_floating(kind)) and not self._feature:
             x, is_unfit = narrow(column.cast(pa.float64(), safe=False).to_numpy(), dtype)
         else:
             x, is_unfit = narrow(self._parse(table, name, column, errors), dtype)
@@ -107,6 +154,8 @@ class InputReader:
                     errors.setdefault(row, _unfit(name, unfit[cell]))
                     cells[row] = None
             spelled = pa.chunked_array([cells], spelled.type)
+        if self._feature:
+            self.spelled[use.name] = spelled
         return read_values(use, spelled, {*map(value_key, missing)})
 
 

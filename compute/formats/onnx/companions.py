@@ -17,6 +17,7 @@ from compute.exact.graph.form import TEXT, Tensor
 from compute.export.manifest import FEATURES_FILE
 from compute.features.api import read_features
 from compute.features.document import FeaturesDocument
+from compute.formats.onnx.categories import ColumnPlace, find_categories
 from compute.formats.onnx.document import (
     CELLS_MAX,
     OUTPUTS_MAX,
@@ -93,6 +94,9 @@ class Companions:
     """Of a model that AIOS has exported, if they still lie beside it."""
     is_ours: bool
     """Whether AIOS has exported it. It then takes a date as its seconds."""
+    operators: frozenset[str]
+    categories: dict[ColumnPlace, set[Any]]
+    """Empty for an export of AIOS, which takes other spellings, too."""
 
 
 def read_companions(file: Path, imported: ImportedModel) -> Companions:
@@ -123,7 +127,16 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
         beside = read_features(files[FEATURES_FILE])
         is_own = format_cid(beside.cid) == cid and len(beside.features) == len(inputs)
         features = beside if is_own else None
-    return Companions(document, (file, *files.values()), tokens, shaping, features, bool(cid))
+    return Companions(
+        document=document,
+        files=(file, *files.values()),
+        tokens=tokens,
+        shaping=shaping,
+        features=features,
+        is_ours=bool(cid),
+        operators=frozenset(node.operator for node in imported.graph.nodes),
+        categories={} if cid else find_categories(imported.graph, inputs),
+    )
 
 
 def _describe_input(port: Port) -> GraphInput:

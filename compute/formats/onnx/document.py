@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 import numpy as np
 
 from compute.exact.graph.form import COST_MAX, RANK_MAX, TEXT, TYPES, Cost
+from compute.exact.graph.meter import count_values
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
@@ -19,6 +20,10 @@ CELLS_MAX: Final = 1 << 12
 """Of a row: one for each input of numbers, and one for each text."""
 OUTPUTS_MAX: Final = 128
 CLASSES_MAX: Final = 1 << 16
+ROW_WORK_MIN: Final = 2_000_000
+"""A row that runs alone needs a reply of its own from the sandbox."""
+_EMPTY_PLACES_MAX: Final = 1 << 12
+"""Along the other axes of an empty input. They take no bytes in a row, but time and memory."""
 SHADES_BYTES: Final = 3 * 256 * 4
 Shape = tuple[int, ...]
 _Name = Annotated[str, Size(0, 1 << 12)]
@@ -89,6 +94,8 @@ class GraphInput:
         return 0 if self.shape is None else math.prod(self.shape)
 
     def takes(self, shape: Shape) -> bool:
+        if 0 in shape and count_values(shape) > _EMPTY_PLACES_MAX:
+            return False
         if self.axes is None:
             return len(shape) <= RANK_MAX
         pairs = zip(self.axes, shape, strict=True)
@@ -115,6 +122,9 @@ class GraphDocument:
     """What config.json says of scores that are no probabilities."""
     shades: Annotated[bytes, Size(0, SHADES_BYTES)] = b""
     """For images: the float32 that each value of each colour becomes."""
+
+    def count_cells(self) -> int:
+        return sum(own.size if own.is_text else 1 for own in self.inputs)
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,8 +195,7 @@ def read_document(blob: bytes) -> GraphDocument:
             _require(len(axes) == 4 and axes[colours] == 3, "pixels need three colours")
             has_shades = len(document.shades) == SHADES_BYTES and own.dtype.kind == "f"
             _require(has_shades or own.dtype == np.uint8, "pixels must become floats or bytes")
-    cells = sum(own.size if own.is_text else 1 for own in inputs)
-    _require(cells <= CELLS_MAX, f"a row may have {CELLS_MAX:,} inputs and texts")
+    _require(document.count_cells() <= CELLS_MAX, f"a row may have {CELLS_MAX:,} inputs and texts")
     return document
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import join_lines
 
 _START_BYTES: Final = 1024
 
@@ -79,4 +80,5 @@ def refuse_foreign(path: Path) -> None:
     kinds += [kind for kind in _KINDS if path.suffix.lower() in kind.suffixes]
     if kinds and not re.match(_SAFETENSORS, start, re.DOTALL):
         why = f"{path.name} is {kinds[0].name}, which AIOS never loads. Export the model as ONNX:"
-        raise Invalid("model_not_exported", "\n    ".join((why, *kinds[0].export)))
+        lines = (f"    {line}" for line in kinds[0].export)
+        raise Invalid("model_not_exported", join_lines(why, *lines))

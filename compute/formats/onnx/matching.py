@@ -33,19 +33,29 @@ def match_columns(
     taken = {name for names in found.values() for name in names}
     series = _find_series([name for name in header.column_names if name not in taken])
     for own in inputs:
-        if _fits(own, numbered := series.get(column_key(own.name), [])):
+        numbered = series.get(column_key(own.name), [])
+        if _fits(own, numbered) and (len(numbered) > 1 or not (own in found or options.columns)):
+            if len(numbered) == 1:
+                notes.append(_tell_columns(own, numbered))
             found[own] = numbered
             del series[column_key(own.name)]
     lacking = [own for own in inputs if own not in found]
     if named := options.columns or _name_text(inputs, options):
-        found |= _share_out(lacking or inputs, _spell(columns, named))
+        spelled = _spell(columns, named)
+        if lacking or len(inputs) == 1 or sorted(spelled) != sorted(taken):
+            found |= (shares := _share_out(lacking or inputs, spelled))
+            notes.extend(_tell_columns(*share) for share in shares.items() if len(shares) > 1)
     elif len(lacking) == 1 and (guess := _guess(lacking[0], len(inputs), header, series)):
         found[lacking[0]] = guess
-        span = quoted(guess[0]) + (f" to {quoted(guess[-1])}" if guess[1:] else "")
-        notes.append(f"the model's input {quoted(lacking[0].name)} gets {span}; see --columns")
+        notes.append(_tell_columns(lacking[0], guess))
     elif lacking:
         raise lacking_columns(lacking, header.column_names)
     return [found[own] for own in inputs]
+
+
+def _tell_columns(own: GraphInput, names: Sequence[str]) -> str:
+    span = quoted(names[0]) + (f" to {quoted(names[-1])}" if names[1:] else "")
+    return f"the model's input {quoted(own.name)} gets {span}; see --columns"
 
 
 def _name_text(inputs: Sequence[GraphInput], options: ReadingOptions) -> Sequence[str]:

@@ -1,4 +1,4 @@
-"""Finds the terms of a batch by calculating some of its rows: the largest ones, and the first.
+"""Finds the terms of a batch by calculating some of its rows: the largest, and some early ones.
 
 Nothing here depends on chance or on time. So an interrupted batch gets the same terms again.
 """
@@ -15,6 +15,7 @@ from compute.exact.graph.form import COST_MAX
 from compute.exact.graph.program import Outcome
 from compute.formats.onnx.document import ROW_BYTES_MAX, GraphDocument, RowTerms, Shape
 from compute.formats.onnx.layout import find_layout
+from compute.formats.onnx.outcomes import count_text_work
 from compute.formats.onnx.results import ResultCodec
 from compute.formats.onnx.rows import cells_of_objects, decode_cells
 from p2p_aios.errors import Invalid
@@ -22,13 +23,15 @@ from p2p_aios.errors import Invalid
 if TYPE_CHECKING:
     from compute.formats.onnx.model import OnnxModel
 
-FIRST_ROWS: Final = 32
+EARLY_ROWS: Final = 32
 SAMPLE_WORK: Final = 1 << 35
 """After so much, and one result, no further row is calculated."""
 _ROOM_BYTES: Final = 1 << 24
 """Memory has no price, so a row gets this beyond a multiple of what was measured."""
 _FOUND_BYTES: Final = 1 << 16
 """Room for what a graph finds in a row, even if it found nothing in the samples."""
+_BOXES_WORK: Final = 1 << 32
+"""Keeping 300 of 8,400 boxes, as YOLO may, even if the samples show nothing."""
 _SEARCHES: Final = frozenset({"NonZero", "NonMaxSuppression", "Compress", "Unique", "StringSplit"})
 """The shapes of their outputs depend on values."""
 
@@ -54,13 +57,16 @@ def measure_terms(model: "OnnxModel", blocks: Iterable[RowBlock]) -> RowTerms:
     if not samples and (fault := tried[-1].outcome.fault):
         why = f"the model fails on all {len(tried)} rows that were tried: {fault.message}"
         raise Invalid(fault.code, why)
-    operators = {node.operator for node in model.graph.nodes} if model.graph else set()
+    operators = model.companions.operators
     # The graphs of AIOS look for the distinct texts of a column, of which a row has one.
     searches = bool(operators & _SEARCHES) and not model.companions.is_ours
     outputs = [[y[0, ...] for y in sample.outcome.outputs] for sample in samples]
     memory = max(sample.outcome.cost.memory_bytes for sample in samples)
+    work = max(_bound_work(samples), 2 * max(map(count_text_work, outputs)))
+    if searches:
+        work = 2 * work + (_BOXES_WORK if "NonMaxSuppression" in operators else 0)
     terms = RowTerms(
-        min(COST_MAX.work, _bound_work(samples) * (2 if searches else 1)),
+        min(COST_MAX.work, work),
         min(COST_MAX.memory_bytes, 4 * memory + _ROOM_BYTES),
         ROW_BYTES_MAX,
         find_layout(document, outputs, may_vary=searches),
@@ -69,26 +75,30 @@ def measure_terms(model: "OnnxModel", blocks: Iterable[RowBlock]) -> RowTerms:
 
 
 def _choose_rows(model: "OnnxModel", blocks: Iterable[RowBlock]) -> list[bytes]:
-    """The largest row of each class of sizes, descending, and then the first rows.
+    """The largest row of each class of sizes, descending; the wordiest; and some early rows.
 
     So the next smaller ones set the terms if the very largest are beyond the model.
     """
     shaping = model.companions.shaping
     are_alike = all(own.size and not own.is_text for own in model.document.inputs)
     are_alike |= bool(shaping and (shaping.crop or shaping.size))
-    first, largest = list[bytes](), dict[int, bytes]()
+    early, wordiest, largest = list[bytes](), list[bytes](), dict[int, bytes]()
     for block in blocks:
         rows = block.questions
-        first += rows[: FIRST_ROWS - len(first)]
-        if are_alike and len(first) == FIRST_ROWS:
+        count = min(len(rows), EARLY_ROWS - len(early))
+        for place in (number * len(rows) // count for number in range(count)):
+            early += rows[place : place + 1]  # The very first are often alike, or have gaps.
+        if are_alike and len(early) == EARLY_ROWS:
             break
+        if rows and "Tokenizer" in model.companions.operators:
+            wordiest = [max([*wordiest, *rows], key=lambda row: row.count(b" "))]
         sizes = rows.sizes if isinstance(rows, ColumnRows) else [*map(len, rows)]
         distinct, places = np.unique(sizes, return_index=True)
         for size, place in zip(distinct[::-1].tolist(), places[::-1].tolist(), strict=True):
             grade = (size**4).bit_length()  # four to each doubling
             if size > len(largest.get(grade, b"")):
                 (largest[grade],) = rows[place : place + 1]
-    return [*dict.fromkeys([*sorted(largest.values(), key=len, reverse=True), *first])]
+    return [*dict.fromkeys([*sorted(largest.values(), key=len, reverse=True), *wordiest, *early])]
 
 
 def _try_rows(model: "OnnxModel", rows: Sequence[bytes]) -> Iterator[_Sample]:

@@ -3,7 +3,7 @@
 Its blobs are a `GraphDocument` and the canonical graph, and its settings are `RowTerms`. A model
 that is opened runs in this process, and one that is loaded in the sandbox.
 
-Each command that takes a model asks `recognizes`, so the executor is imported only where it runs.
+Each command that takes a model asks `recognizes`, so most code is imported only where it runs.
 """
 
 import os
@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Final, Self
 
 from compute.answers.api import ModelUse, OpenedModel
 from compute.answers.skills import Json, ModelSkill
-from compute.batch.api import FRAME_BYTES
 from compute.exact.graph.form import COST_MAX, Cost, Graph, Tensor
-from compute.formats.onnx.canonical import encode_graph
+from compute.features.api import inputs_of
 from compute.formats.onnx.document import (
     ROW_BYTES_MAX,
+    ROW_WORK_MIN,
     GraphDocument,
     RowTerms,
     encode_document,
@@ -28,8 +28,6 @@ from compute.formats.onnx.document import (
     read_terms,
 )
 from compute.formats.onnx.foreign import refuse_foreign
-from compute.formats.onnx.layout import find_layout
-from compute.formats.onnx.questions import answer_questions, read_question
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, require
 from p2p_aios.types.batches import PART_BYTES_MAX
@@ -40,11 +38,12 @@ if TYPE_CHECKING:
     from compute.exact.graph.program import Outcome, Program
     from compute.formats.onnx.companions import Companions
     from compute.formats.onnx.sandboxed import SandboxedProgram
+    from p2p_aios.tables.reader import TablePurpose
 
 PART_WORK_MAX: Final = 1 << 41
 """Rows × their ceiling. It takes one core about two minutes."""
-ROW_WORK_MIN: Final = 2_000_000
-"""A row that runs alone needs a reply of its own from the sandbox."""
+CELL_WORK: Final = 200_000
+"""Carrying one cell or output of a row that runs alone, which no ceiling stops."""
 _IN_FOLDER: Final = ("model.onnx", "onnx/model.onnx")
 
 
@@ -60,14 +59,9 @@ class OnnxModel(OpenedModel):
 
     @classmethod
     def recognizes(cls, name: str) -> bool:
-        """It also takes a pickle and the like, so that `open` says how to export it."""
         path = Path(name)
         if os.path.isdir(name):
             return _find_file(path) is not None and not _is_of_transformers(path)
-        try:
-            cls.check_name(name)
-        except Invalid:
-            return True
         return path.suffix.lower() == ".onnx"
 
     @classmethod
@@ -78,8 +72,10 @@ class OnnxModel(OpenedModel):
     @classmethod
     def open(cls, name: str, use: ModelUse) -> Self:
         """Import it. Raises Invalid(`unknown_model`), and as `import_onnx`, `read_companions`."""
+        from compute.formats.onnx.canonical import encode_graph
         from compute.formats.onnx.companions import read_companions
         from compute.formats.onnx.importing import import_onnx
+        from compute.formats.onnx.layout import find_layout
 
         if (file := _find_file(Path(name))) is None:
             raise Invalid("unknown_model", f"there is no file {name}")
@@ -115,7 +111,8 @@ class OnnxModel(OpenedModel):
         return cls(blobs=blobs, document=document, terms=terms).with_terms(terms)
 
     def with_terms(self, terms: RowTerms) -> Self:
-        work = max(terms.work, ROW_WORK_MIN)
+        cells = self.document.count_cells() + len(self.document.outputs)
+        work = max(terms.work, ROW_WORK_MIN, CELL_WORK * cells)
         model = replace(self, terms=terms, settings=schema.encode(terms), row_work=work)
         if "program" in vars(self):  # It takes any ceiling, and need not be loaded again.
             vars(model)["program"] = self.program
@@ -127,6 +124,11 @@ class OnnxModel(OpenedModel):
     @property
     def companions(self) -> "Companions":
         return require(self.beside, "only who has opened a model reads files for it")
+
+    @property
+    def table_purpose(self) -> "TablePurpose | None":
+        features = self.beside.features if self.beside else None
+        return inputs_of(features).purpose if features else None
 
     @cached_property
     def program(self) -> "Program | SandboxedProgram":
@@ -145,7 +147,7 @@ class OnnxModel(OpenedModel):
         from compute.formats.onnx.outcomes import bound_outcomes
 
         outcomes = self.program.run(feeds, self.terms.ceiling)
-        return outcomes if self.graph is None else bound_outcomes(outcomes)
+        return outcomes if self.graph is None else bound_outcomes(outcomes, self.terms.ceiling)
 
     def close(self) -> None:
         """End its sandbox, until it is used again."""
@@ -153,8 +155,10 @@ class OnnxModel(OpenedModel):
             program.close()
 
     def takes_rows(self, count: int) -> bool:
+        from compute.batch.api import FRAME_BYTES
+
         fits = count * (self.terms.result_bytes + FRAME_BYTES) <= PART_BYTES_MAX
-        return fits and 0 < count * self.terms.work <= PART_WORK_MAX
+        return fits and 0 < count * self.row_work <= PART_WORK_MAX
 
     def list_skills(self) -> list[ModelSkill]:
         from compute.formats.onnx.skill import make_skill
@@ -163,10 +167,14 @@ class OnnxModel(OpenedModel):
 
     def read_input(self, input: Json) -> list[Tensor]:
         """Check a question. Raises as `read_question`."""
+        from compute.formats.onnx.questions import read_question
+
         return read_question(self.document, input)
 
     def answer(self, inputs: list[Json]) -> list[Json | Invalid]:
         """Answer questions. A bad one gets its error."""
+        from compute.formats.onnx.questions import answer_questions
+
         return answer_questions(self, inputs)
 
 

@@ -1,13 +1,14 @@
 """Bounds what rows get, alike in and outside the sandbox, and carries it out of the sandbox."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 import numpy as np
 
-from compute.exact.graph.form import TEXT, Cost
-from compute.exact.graph.meter import count_values
+from compute.exact.graph.form import COST_MAX, TEXT, Cost, Tensor
+from compute.exact.graph.meter import OBJECT_WORK, count_values
 from compute.exact.graph.program import Outcome
+from compute.formats.onnx.document import ROW_WORK_MIN
 from compute.formats.onnx.packing import are_counts, malformed, pack, unpack
 from p2p_aios.errors import Invalid
 
@@ -16,22 +17,32 @@ OUTPUT_BYTES_MAX: Final = 8 << 20
 REPLY_BYTES_MAX: Final = 5 * OUTPUT_BYTES_MAX
 """A character has up to 4 bytes. The rest is for the header and the places of the rows."""
 _FAULT_CHARS_MAX: Final = 1000
+_LETTER_WORK: Final = 64
 
 
-def bound_outcomes(outcomes: Iterable[Outcome]) -> Iterator[Outcome]:
+def count_text_work(outputs: Sequence[Tensor]) -> int:
+    """Charge for carrying the texts of one row, which a graph can repeat almost for nothing."""
+    texts = (text for y in outputs if y.dtype == TEXT for text in y.flat)
+    return sum(OBJECT_WORK + _LETTER_WORK * len(text) for text in texts)
+
+
+def bound_outcomes(outcomes: Iterable[Outcome], ceiling: Cost = COST_MAX) -> Iterator[Outcome]:
     """Fail the rows whose outputs are too large, and divide the others so that they fit replies."""
     for outcome in outcomes:
         rows, outputs, cost, _ = outcome
         sizes = np.full(len(rows), sum(count_values(y.shape[1:]) * y.itemsize for y in outputs))
-        for y in outputs:
-            if y.dtype == TEXT and sizes.min() <= OUTPUT_BYTES_MAX:
+        texts = [y for y in outputs if y.dtype == TEXT]
+        work = max(ceiling.work, ROW_WORK_MIN) - OBJECT_WORK * sum(y[:1].size for y in texts)
+        bytes_max = min(OUTPUT_BYTES_MAX, sizes[0] + work // _LETTER_WORK)
+        for y in texts:
+            if sizes.min() <= bytes_max:
                 sizes += [sum(map(len, row)) for row in y.reshape(len(rows), -1)]
-        if sizes.sum() <= OUTPUT_BYTES_MAX:
+        fits = sizes <= bytes_max
+        if fits.all() and sizes.sum() <= OUTPUT_BYTES_MAX:
             yield outcome
             continue
-        fits = sizes <= OUTPUT_BYTES_MAX
         if not fits.all():
-            why = f"the outputs of the row are larger than {OUTPUT_BYTES_MAX >> 20} MiB"
+            why = f"the outputs of the row exceed {OUTPUT_BYTES_MAX >> 20} MiB, or its ceiling"
             yield Outcome(rows[~fits], (), cost, Invalid("row_too_costly", why))
         places, count = np.flatnonzero(fits), OUTPUT_BYTES_MAX // sizes[fits].max(initial=1)
         for start in range(0, len(places), count):

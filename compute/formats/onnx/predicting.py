@@ -102,10 +102,11 @@ class GraphPredictTask(TableTask):
             check_overtime()
             for outcome in model.run(feeds):
                 places.append(rows[outcome.rows])
-                if outcome.fault is None:
+                if outcome.outputs:
                     pieces.append(self._codec.encode(outcome.outputs))
                 else:
-                    pieces.append([RowResult(error=outcome.fault.code)] * len(outcome.rows))
+                    code = outcome.fault.code if outcome.fault else "graph_failed"
+                    pieces.append([RowResult(error=code)] * len(outcome.rows))
         order, results = np.concatenate(places), join_pieces(pieces)
         if (np.diff(order) > 0).all():
             return results

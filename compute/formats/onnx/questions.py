@@ -1,7 +1,7 @@
 """Single questions to a graph, and their answers, as JSON. Receipts hash every field of these."""
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import numpy as np
 
@@ -16,10 +16,19 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
-    from compute.formats.onnx.model import OnnxModel
+    from compute.exact.graph.program import Outcome
 
 ANSWER_VALUES_MAX: Final = 1 << 18
 """Numbers and letters."""
+
+
+class RunningGraph(Protocol):
+    """What questions need of an `OnnxModel`."""
+
+    @property
+    def document(self) -> GraphDocument: ...
+
+    def run(self, feeds: Sequence[Tensor]) -> Iterator["Outcome"]: ...
 
 
 def read_question(document: GraphDocument, input: Json) -> list[Tensor]:
@@ -33,7 +42,7 @@ def read_question(document: GraphDocument, input: Json) -> list[Tensor]:
     return feeds
 
 
-def answer_questions(model: "OnnxModel", inputs: Sequence[Json]) -> list[Json | Invalid]:
+def answer_questions(model: RunningGraph, inputs: Sequence[Json]) -> list[Json | Invalid]:
     """Calculate questions, of which a bad one gets its error. Raises as `OnnxModel.program`."""
     document, answers = model.document, dict[int, Json | Invalid]()
     groups: dict[tuple[Shape, ...], dict[int, list[Tensor]]] = {}

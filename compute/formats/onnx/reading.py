@@ -19,6 +19,7 @@ from compute.batch.api import (
 )
 from compute.exact.graph.form import TEXT, Tensor
 from compute.exact.pixels import Pixels
+from compute.export.api import OddValueTally
 from compute.features.api import naming_cell
 from compute.features.cells import as_text
 from compute.formats.onnx.cells import InputReader, RowErrors
@@ -77,6 +78,8 @@ def find_columns(
 
 def _read_table(source: TableInput, model: "Companions", rows_max: int) -> Questions:
     inputs, keys, start = model.document.inputs, list_keys(model.document), 0
+    has_trees = any(name.startswith("TreeEnsemble") for name in model.operators)
+    odd = OddValueTally(model.features, has_trees) if model.features else None
     with source.open() as table:
         found = find_columns(model, table.header, source.options, source.notes)
         readers = [InputReader(model, place, names) for place, names in enumerate(found)]
@@ -88,8 +91,17 @@ def _read_table(source: TableInput, model: "Companions", rows_max: int) -> Quest
         for part in table.slice(scanned, used, rows_max):
             errors: RowErrors = {}
             cells = [column for own in readers for column in own.read(scanned, part, start, errors)]
-            yield table.block_of_cells(part, pa.table(cells, keys), errors)
+            block = table.block_of_cells(part, pa.table(cells, keys), errors)
+            good, spelled = block.places, dict[str, pa.ChunkedArray]()
+            for own in readers:
+                own.count_odd(start, good)
+                spelled |= own.spelled
+            if odd and spelled and len(good):
+                odd.add(pa.table(spelled).take(good), start + good)
+            yield block
             start += len(part)
+    source.notes.extend(note for own in readers for note in own.describe_odd())
+    source.notes.extend(odd.describe() if odd else ())
 
 
 def _read_texts(

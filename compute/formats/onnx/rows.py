@@ -29,7 +29,7 @@ RowCells = Sequence[Sequence[str]]
 
 def list_keys(document: GraphDocument) -> list[str]:
     """Name the cells of a row."""
-    return [*map(str, range(sum(own.size if own.is_text else 1 for own in document.inputs)))]
+    return [*map(str, range(document.count_cells()))]
 
 
 def encode_cells(x: Tensor) -> list[pa.Array]:

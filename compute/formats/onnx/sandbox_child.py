@@ -9,9 +9,12 @@ nothing                     their next outcome
 import sys
 from collections.abc import Iterator
 
+import numpy as np
+
 from compute.exact.graph.form import Cost
 from compute.exact.graph.known import checked_loops
 from compute.exact.graph.loops import Loops
+from compute.exact.graph.meter import failed
 from compute.exact.graph.program import Outcome, Program
 from compute.formats.onnx.canonical import decode_graph
 from compute.formats.onnx.outcomes import bound_outcomes, encode_outcome
@@ -25,6 +28,7 @@ class GraphServer:
     def __init__(self, loops: Loops, blob_count: int) -> None:
         self._loops, self._blob_count = loops, blob_count
         self._blobs: list[bytes] = []
+        self._input_count = 0
         self._program: Program | None = None
         self._outcomes: Iterator[Outcome] = iter(())
 
@@ -32,15 +36,20 @@ class GraphServer:
         if self._program is None:
             return self._load(question)
         if question:
-            ceiling, feeds = unpack([question])
-            self._outcomes = bound_outcomes(self._program.run(feeds, Cost(*ceiling)))
+            limits, feeds = unpack([question])
+            if len(feeds) != self._input_count:  # A further one would replace a prepared weight.
+                fault = failed("the graph has other inputs than its document")
+                return encode_outcome(Outcome(np.arange(len(feeds[0])), (), Cost(0, 0), fault))
+            ceiling = Cost(*limits)
+            self._outcomes = bound_outcomes(self._program.run(feeds, ceiling), ceiling)
         return encode_outcome(next(self._outcomes))
 
     def _load(self, blob: bytes) -> bytes:
         self._blobs.append(blob)
         if len(self._blobs) < self._blob_count:
             return b""
-        self._program = Program(decode_graph(self._blobs), self._loops)
+        graph = decode_graph(self._blobs)
+        self._program, self._input_count = Program(graph, self._loops), graph.inputs
         self._blobs.clear()
         return cbor.encode([*self._program.loading_cost])
 

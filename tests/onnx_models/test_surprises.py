@@ -1,0 +1,130 @@
+"""Rows that would get a wrong result in silence, or an error that they do not deserve."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import onnx
+import pandas as pd
+import pytest
+from skl2onnx import to_onnx
+from sklearn.compose import make_column_transformer
+from sklearn.feature_extraction.text import CountVectorizer
+from sklearn.impute import SimpleImputer
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import OneHotEncoder, OrdinalEncoder
+
+from compute.answers.api import OpenedModel, check_model_file, recognize_format
+from compute.engines import FormatEntry
+from p2p_aios import jobs
+from tests.onnx_models.applying import CLASSIFIER, predict, save, table
+from tests.onnx_models.applying import here as here
+from tests.toy.plugins import installed
+
+PAIR = "(float[N] a, float[N] b) => (float[N] y) {y = Sub(a, b)}"
+PICKLES = FormatEntry(f"{__name__}:Pickles", ())
+
+
+class Pickles:
+    recognizes = staticmethod(lambda name: name.endswith(".pkl"))
+    check_name = OpenedModel.check_name
+
+
+@pytest.mark.parametrize("imputes", [False, True])
+@pytest.mark.parametrize(
+    "encoder",
+    [
+        OneHotEncoder(handle_unknown="ignore"),
+        OrdinalEncoder(handle_unknown="use_encoded_value", unknown_value=-1),
+    ],
+    ids=["one_hot", "ordinal"],
+)
+def test_an_unknown_category_gets_a_note(encoder, imputes):
+    frame = pd.DataFrame({"city": ["Oslo", "Pune"], "plan": [" free", " team"]}, dtype=object)
+    frame["zone"] = [1, 2]
+    imputers = [SimpleImputer(missing_values="", strategy="most_frequent")] * imputes
+    texts = make_pipeline(*imputers, encoder), ["plan", "city"]
+    model = make_column_transformer(texts, (encoder, ["zone"]), sparse_threshold=0).fit(frame)
+    onnx.save(to_onnx(model, frame[:1]), "model.onnx")
+    lines = "Oslo, free,1", " Pune, team,2", "Rome,team,x", "oslo,team,1", ",free,3"
+    out = pd.DataFrame(predict(table("city,plan,zone", *lines), notes=(notes := [])))
+    np.testing.assert_equal(out.iloc[:2, :-1].to_numpy(), model.transform(frame))
+    why = "are none of the model's categories; are they rare, or spelled in another way?"
+    assert notes[-2:] == [
+        f"{2 - imputes} of 4 values of 'city' {why} (first in row 4)",
+        f"1 of 4 values of 'zone' {why} (first in row 5)",
+    ]
+    assert "plan" not in str(notes)
+
+
+def test_a_gap_among_numbers_gets_a_note_and_keeps_its_row():
+    save("(float[N] a) => (float[N] y) {y = Neg(a)}")
+    out = predict(table("a", "1", "", "3"), notes=(notes := []))
+    np.testing.assert_equal(out["prediction"], [-1, np.nan, -3])
+    assert notes == ["1 of 3 values of 'a' are missing, and the model gets NaN (first in row 2)"]
+
+
+def test_the_export_of_aios_reads_and_warns_as_its_folder():
+    lines = [f"{n},{n % 7} kg,{'Oslo' if n % 2 else 'Pune'},{n % 3 > 0}" for n in range(20, 80)] * 3
+    header = "age,weight,city,sick"
+    jobs.train(table(header, *lines), label="sick", model="linear", local=True, out="model")
+    source = table(header, "9000,2 kg,OSLO,", "old,1 kg,Lima,", "30,,Rome,", "?,3 lb,NA,", "?,3,,")
+    ours = predict(source, "model/model.onnx", own_notes := [])
+    theirs = predict(source, "model", notes := [])
+    pd.testing.assert_frame_equal(pd.DataFrame(ours), pd.DataFrame(theirs), atol=1e-3)
+    assert own_notes == notes != []
+
+
+@pytest.mark.parametrize(
+    ("header", "columns", "has_note"),
+    [
+        ("a,b,a_1", (), False),
+        ("a,b,c", ("b", "a"), False),
+        ("a_1,b,c", (), True),
+        ("u,v,w", ("u", "v"), True),
+    ],
+)
+def test_an_input_gets_the_column_with_its_name_or_a_note(header, columns, has_note):
+    save(PAIR)
+    out = predict(table(header, "5,3,100"), notes=(notes := []), columns=columns)
+    assert (out["prediction"], bool(notes)) == ([2], has_note)
+
+
+def test_gaps_in_the_first_rows_do_not_refuse_the_others():
+    save(CLASSIFIER)
+    lines = [f"{n},{n if n >= 60 else ''}" for n in range(100)]
+    assert predict(table("X_0,X_1", *lines))["error"].count(None) == 40
+
+
+def test_a_crowd_fits_under_the_ceiling_of_empty_scenes():
+    save("""(float[N,300,4] boxes, float[N,1,300] scores) => (int64[K,3] kept)
+        <int64[1] most = {300}, float[1] half = {0.5}>
+        {kept = NonMaxSuppression(boxes, scores, most, half, half)}""")
+    scores = np.zeros((100, 1, 300))
+    scores[97] = 1
+    boxes = np.arange(300)[:, None] + [0, 0, 1, 1]
+    np.savez("rows.npz", boxes=np.tile(boxes, (100, 1, 1)), scores=scores)
+    assert len(predict("rows.npz")["kept"][97]) == 300
+
+
+def test_many_short_words_fit_under_the_ceiling_of_longer_texts():
+    model = CountVectorizer(ngram_range=(1, 2)).fit(["to be or not"])
+    graph = to_onnx(model, np.array([["to"]]), options={"locale": "C"})
+    onnx.save(graph, "model.onnx")
+    lines = ["to " + "x" * 1800] * 100
+    lines[97] = "to be " * 299
+    assert not any(predict(table("text", *lines))["error"])
+
+
+def test_the_format_of_another_package_gets_its_pickles(tmp_path):
+    Path("model.pkl").touch()
+    with installed(tmp_path, f"[aios.formats]\npickles = {__name__}:PICKLES"):
+        assert recognize_format("model.pkl") == "pickles"
+        check_model_file("model.pkl")
+
+
+def test_recognizing_a_name_imports_neither_batches_nor_the_executor():
+    code = "import sys, compute.formats.onnx.model; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
+    assert not {"compute.batch.api", "compute.exact.graph.calls", "numba"} & {*modules}
