@@ -16,6 +16,7 @@ from tests.sources import PACKAGES, nodes_of, python_files, shown
 pytestmark = pytest.mark.xdist_group("sources")
 BY_CODE = {
     "compute/export/figures.py": "why an update was paid, or not",
+    "compute/formats/onnx/importing/refusal.py": "a trial's ceiling is no fault of a node",
     "compute/formats/onnx/sandboxed.py": "lists the causes that a sandbox is believed",
     "compute/hub/acting/replies.py": "the JSON-RPC number of an error of MCP, which has no traits",
     "compute/hub/protocols/http.py": "the HTTP status and OpenAI's name that a code is told with",

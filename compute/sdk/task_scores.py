@@ -14,8 +14,8 @@ from compute.batch.api import (
     DecidingColumns,
     EvenResults,
     ReadingOptions,
+    RowTask,
     TableTask,
-    choose_model,
     counting_passes,
     following_passes,
     read_blocks,
@@ -50,13 +50,13 @@ class TaskScore:
 
 
 def score_file(
-    model: str, file: Path, options: ReadingOptions, label: str = "", on_step: OnStep = quietly
+    task: RowTask, file: Path, options: ReadingOptions, label: str = "", on_step: OnStep = quietly
 ) -> TaskScore:
     """Compare predictions with the column `label`, or with the folders in which images lie.
 
-    Raises Invalid: `label_unfit`, `unknown_class`, and as `choose_model` and `read_blocks`.
+    Raises Invalid: `label_unfit`, `unknown_class`, and as `read_blocks`.
     """
-    task, notes = choose_model("predict", model, on_step), list[str]()
+    notes: list[str] = []
     if not (task.model.image and file.is_dir()):
         if not (label := label or task.model.label):
             raise Invalid("label_unfit", "name the column of the true values with --label")

@@ -71,7 +71,7 @@ def test_a_task_joins_each_format_that_has_its_skill(tmp_path):
         assert "Find the extremes" in AiosHere({}).run("job", "run", "--help")[1]
         with pytest.raises(Invalid, match="cannot chat"):
             choose_model("chat", tmp_path / "a.letters")
-    embedding = "trained", "transformers", "letters"
+    embedding = "trained", "transformers", "folder", "letters"
     assert added == {"embed/letters", *(f"extremes/{name}" for name in embedding)}
 
 

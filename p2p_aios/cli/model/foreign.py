@@ -91,10 +91,11 @@ def predict_here(model: str, file: Path, out: Path | None, options: "ReadingOpti
 
 def score_here(model: str, file: Path, options: "ReadingOptions", label: str) -> None:
     """Print the metrics of an ONNX model."""
+    from compute.batch.api import choose_model
     from compute.sdk.task_scores import score_file
 
     with open_steps() as show:
-        scored = score_file(model, file, options, label, show)
+        scored = score_file(choose_model("predict", model, show), file, options, label, show)
     for note in scored.notes:
         warn(note)
     if current().is_json:
