@@ -9,7 +9,7 @@ from typing import Final
 
 from compute.answers.formats import ModelUse, OpenedModel, load_spec, open_model, recognize_format
 from compute.answers.skills import canonical
-from compute.engines import TRANSFORMER_FORMATS, VERSION_MAX, find_format
+from compute.engines import FORMATS, TRANSFORMER_FORMATS, VERSION_MAX, find_format
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
@@ -33,7 +33,8 @@ def claimed_base(model: OpenedModel) -> PretrainedBase:
 
 def agent_model(model: OpenedModel) -> AgentModel:
     """Describe a model for the entry of an agent."""
-    engine = EngineId(f"predict/{model.format}", 1, model.version)
+    (task,) = FORMATS[AGENT_FORMAT].own_tasks
+    engine = EngineId(f"{task}/{model.format}", 1, model.version)
     mib = count_brought_mib(model.format, model.blobs)
     spec = EngineSpec(engine, model.settings, model.cids, brought_mib=mib)
     return AgentModel(claimed_base(model).id, spec)

@@ -123,9 +123,9 @@ def open_batch(
         file, own = stack.enter_context(opening), open_task()
         refuse_overwriting(Path(out), *own.model.files)
         if file.is_dir() and not (own.model.image or has_shards(file)):
-            raise Invalid(
-                "pretrained_misfit", f"{sources[0]} has images, and this model takes none"
-            )
+            why = f"{sources[0]} has images, and this model takes none"
+            hint = "a model for images has a preprocessor_config.json beside it"
+            raise Invalid("pretrained_misfit", f"{why}; {hint}")
         with counting_passes("checking the input", on_progress):
             own = choose_rules(own, journal, file, given).fitted_to(file, given)
             options = own.complete_options(file, given)

@@ -294,7 +294,7 @@ def test_the_two_lines_of_the_error_export_the_model(tmp_path, monkeypatch, libr
     rows = X.reshape(-1, 1)
     model = getattr(pytest.importorskip(library), name)(n_jobs=1).fit(rows, np.arange(60) % 2)
     save(model, "saved")
-    _, first, second = refusal_of(Path("saved"), "model_not_exported").message.splitlines()
+    _, first, second, _ = refusal_of(Path("saved"), "model_not_exported").message.splitlines()
     exec(f"{first.strip()}\n{second.strip()}", {"model": model, "X": rows})
     assert import_onnx(Path("model.onnx")).classes == (0, 1)
 

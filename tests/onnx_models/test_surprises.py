@@ -15,9 +15,18 @@ from sklearn.impute import SimpleImputer
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import OneHotEncoder, OrdinalEncoder
 
-from compute.answers.api import OpenedModel, check_model_file, recognize_format
+from compute.answers.api import (
+    ModelUse,
+    OpenedModel,
+    check_model_file,
+    open_model,
+    recognize_format,
+)
+from compute.answers.skills import ReadQuestion
 from compute.engines import FormatEntry
 from p2p_aios import jobs
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import ModelQuestion
 from tests.onnx_models.applying import CLASSIFIER, predict, save, table
 from tests.onnx_models.applying import here as here
 from tests.toy.plugins import installed
@@ -56,6 +65,47 @@ def test_an_unknown_category_gets_a_note(encoder, imputes):
         f"1 of 4 values of 'zone' {why} (first in row 5)",
     ]
     assert "plan" not in str(notes)
+
+
+def test_tables_and_agents_read_names_gaps_and_blanks_as_the_training_did():
+    source = table("City (home),2nd", "Oslo ,True", ",False", "NA,True", "Pune,False")
+    frame = pd.read_csv(source, dtype={"City (home)": object}).astype({"2nd": "float32"})
+    encoder = OneHotEncoder(handle_unknown="ignore", sparse_output=False), ["City (home)"]
+    model = make_column_transformer(encoder, remainder="passthrough").fit(frame)
+    onnx.save(to_onnx(model, frame[:1]), "model.onnx")
+    out = pd.DataFrame(predict(source, notes=(notes := [])))
+    np.testing.assert_equal(out.iloc[:, :-1].to_numpy(), model.transform(frame))
+    assert notes == []
+
+    (skill,) = open_model("model.onnx", ModelUse()).list_skills()
+    cases = ("Oslo", "True"), (None, False), ("NA", 1), (" Pune", 0), ("Rome", "")
+    rows = [skill.read({"City__home_": city, "_2nd": flag}) for city, flag in cases]
+    answers = skill.answer([ReadQuestion(ModelQuestion(skill.skill, b"{}"), row) for row in rows])
+    assert [it["unknown_values"] for it in answers] == [[], [], [], [], ["City__home_"]]
+    outputs = [np.ravel(*it["outputs"].values()) for it in answers[:4]]
+    np.testing.assert_equal(outputs, model.transform(frame))
+    with pytest.raises(Invalid, match=r"City__home_.*_2nd"):
+        skill.read({})
+
+
+def test_categories_that_differ_only_in_blanks_get_a_note():
+    frame = pd.DataFrame({"city": ["Oslo", "Oslo ", "Pune"]}, dtype=object)
+    onnx.save(to_onnx(OneHotEncoder().fit(frame), frame[:1]), "model.onnx")
+    predict(table("city", "Pune", "Oslo "), notes=(notes := []))
+    assert "1 of 2 values of 'city' are taken for one category" in notes[0]
+
+
+def test_a_number_beyond_float32_and_logits_without_classes_get_notes():
+    save("(float[N] a) => (float[N] logits) {logits = Neg(a)}")
+    predict(table("a", "1", "1e39"), notes=(notes := []))
+    assert "id2label" in notes[0]
+    assert "1 of 2 values of 'a' are infinite" in notes[1]
+
+
+def test_an_answer_with_one_find_is_still_a_list():
+    save("(float[3] x) => (float[N] y) {found = Cast<to = 9>(x) y = Compress(x, found)}")
+    answers = open_model("model.onnx", ModelUse()).answer([{"x": [0, 5, 0]}, {"x": [4, 5, 0]}])
+    assert answers == [{"outputs": {"y": [5]}}, {"outputs": {"y": [4, 5]}}]
 
 
 def test_a_gap_among_numbers_gets_a_note_and_keeps_its_row():

@@ -4,20 +4,30 @@ An encoder answers for `oslo` as surely as for `Oslo`. So each column is followe
 the encoders, through the nodes with which converters join, choose and fill columns.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 import numpy as np
 
 from compute.exact.graph.form import TEXT, Graph, Node, Tensor
-from compute.formats.onnx.document import CELLS_MAX, GraphInput
+from compute.formats.onnx.document import (
+    CELLS_MAX,
+    CLASSES_MAX,
+    DOCUMENT_BYTES_MAX,
+    NAME_BYTES_MAX,
+    GraphInput,
+)
 
 ColumnPlace = tuple[int, int]
 """The place of an input, and that of a column among its own."""
 _ENCODERS: Final = ("OneHotEncoder", "LabelEncoder", "CategoryMapper")
 _PASSING: Final = ("Cast", "Flatten", "Imputer", "Reshape", "Squeeze", "Unsqueeze")
 _ACROSS: Final = (1, -1)
+_GAP: Final = "nan"
+"""The category that converters make of missing values."""
+_GAP_WORDS: Final = ("", "NA", "N/A", "n/a", "#N/A", "<NA>", "NaN", "NULL", "null", "None")
+"""pandas reads them as missing. Answers depend on this list, so it never changes."""
 
 
 def find_categories(graph: Graph, inputs: Sequence[GraphInput]) -> dict[ColumnPlace, set[Any]]:
@@ -42,6 +52,33 @@ def find_categories(graph: Graph, inputs: Sequence[GraphInput]) -> dict[ColumnPl
                 origins[value] = _follow(node, given, constants)[:CELLS_MAX]
         value += node.outputs
     return {origin: known[origin] for origin in encoded}
+
+
+def list_text_categories(
+    known: Mapping[ColumnPlace, set[Any]], inputs: Sequence[GraphInput]
+) -> tuple[tuple[str, ...], ...]:
+    """List those of the inputs that take one text, as far as a document has room."""
+    lists, room_bytes = [], DOCUMENT_BYTES_MAX // 2
+    for place, own in enumerate(inputs):
+        texts = sorted(known.get((place, 0), ())) if own.is_text and own.size == 1 else []
+        sizes = [len(text.encode()) + 3 for text in texts]
+        fits = len(sizes) <= CLASSES_MAX and max(sizes, default=0) <= NAME_BYTES_MAX
+        if fits and sum(sizes) <= room_bytes:
+            room_bytes -= sum(sizes)
+        else:
+            texts = []
+        lists.append(tuple(texts))
+    return tuple(lists)
+
+
+def map_spellings(categories: Collection[str]) -> dict[str, str]:
+    """Say which category a cell means, if the model's table was read as pandas reads it.
+
+    pandas keeps the blank of `, Oslo`, which our reader drops.
+    """
+    gaps = dict.fromkeys(_GAP_WORDS, _GAP) if _GAP in categories else {}
+    trimmed = {text.strip(): text for text in sorted(categories, reverse=True)}
+    return trimmed | gaps | {text: text for text in categories}
 
 
 def _list_keys(node: Node, are_texts: bool) -> list[Any]:

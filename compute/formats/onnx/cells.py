@@ -13,6 +13,7 @@ from compute.exact.quantize import Int64s
 from compute.features.api import naming_cell, read_values, transform
 from compute.features.cells import as_text, value_key
 from compute.features.document import DateFeature, NumberFeature, TextFeature, VectorFeature
+from compute.formats.onnx.categories import map_spellings
 from compute.formats.onnx.matching import lacking_columns
 from compute.formats.onnx.rows import encode_cells, encode_single
 from compute.formats.onnx.values import describe_range, fit_shape, narrow, read_value
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
 RowErrors = dict[int, RowError]
 """By the places of their rows. A row keeps its first."""
 _UNKNOWN: Final = "none of the model's categories; are they rare, or spelled in another way?"
+_TWINS: Final = "taken for one category, but the model has several that differ only in blanks"
+_INFINITE: Final = "infinite, or too large for the model's type"
 _MISSING: Final = "missing, and the model gets NaN"
 
 
@@ -91,6 +94,7 @@ class InputReader:
         ]
 
     def _mark_numbers(self, name: str, x: Tensor, known: set[Any] | None) -> None:
+        self._odd_rows[name, _INFINITE] = np.isinf(x)
         if known:
             self._odd_rows[name, _UNKNOWN] = ~np.isin(x, [*known]) & ~np.isnan(x)
         if not (self._model.is_ours or self._model.operators & {"Imputer", "IsNaN"}):
@@ -99,16 +103,17 @@ class InputReader:
     def _read_texts(
         self, name: str, column: pa.ChunkedArray, known: set[Any] | None
     ) -> pa.ChunkedArray:
-        """Our reader drops the blank of `, Oslo`. pandas keeps it, so a model may need it."""
         texts = as_text(column).cast(pa.string())
         if self._feature:
             self.spelled[self._feature.name] = texts
         if not known:
             return texts
-        keys = sorted(known)
-        places = pc.index_in(texts, pa.array([*keys, *map(str.strip, keys)]))
+        spellings = map_spellings(known)
+        places = pc.index_in(texts, pa.array([*spellings]))
+        if twins := [text.strip() for text in known if spellings[text.strip()] != text]:
+            self._odd_rows[name, _TWINS] = pc.is_in(texts, pa.array(twins)).to_numpy()
         self._odd_rows[name, _UNKNOWN] = places.is_null().to_numpy()
-        return pc.coalesce(pc.take(pa.array(keys * 2), places), texts)
+        return pc.coalesce(pc.take(pa.array([*spellings.values()]), places), texts)
 
     def _read_lists(self, column: pa.ChunkedArray, errors: RowErrors) -> list[pa.Array]:
         own, rows = self._input, []

@@ -17,7 +17,7 @@ from compute.exact.graph.form import TEXT, Tensor
 from compute.export.manifest import FEATURES_FILE
 from compute.features.api import read_features
 from compute.features.document import FeaturesDocument
-from compute.formats.onnx.categories import ColumnPlace, find_categories
+from compute.formats.onnx.categories import ColumnPlace, find_categories, list_text_categories
 from compute.formats.onnx.document import (
     CELLS_MAX,
     OUTPUTS_MAX,
@@ -50,6 +50,8 @@ _TOKEN_INPUTS: Final = {
     "attention_mask": InputSource.MASK,
     "token_type_ids": InputSource.MASK,
 }
+_SEARCHES: Final = frozenset({"NonZero", "NonMaxSuppression", "Compress", "Unique"})
+"""The shapes of their outputs depend on values."""
 _PIXEL_MASK: Final = "pixel_mask"
 _USUAL_CONTEXT: Final = 512
 
@@ -121,8 +123,13 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
         shaping, shades = read_shaping(settings, pixels), read_shades(settings)
     outputs = [GraphOutput(own.name, number_type(own.dtype), own.shape) for own in imported.outputs]
     classes, logits = _find_classes(imported, config)
-    document = GraphDocument(inputs, tuple(outputs), classes, logits, shades)
     cid, features = imported.metadata.get("features_cid"), None
+    categories = {} if cid else find_categories(imported.graph, inputs)
+    texts = list_text_categories(categories, inputs)
+    operators = frozenset(node.operator for node in imported.graph.nodes)
+    # The graphs of AIOS look for the distinct texts of a column, of which a row has one.
+    searches = bool(operators & _SEARCHES) and not cid
+    document = GraphDocument(inputs, tuple(outputs), classes, logits, shades, texts, searches)
     if cid and FEATURES_FILE in files:
         beside = read_features(files[FEATURES_FILE])
         is_own = format_cid(beside.cid) == cid and len(beside.features) == len(inputs)
@@ -134,8 +141,8 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
         shaping=shaping,
         features=features,
         is_ours=bool(cid),
-        operators=frozenset(node.operator for node in imported.graph.nodes),
-        categories={} if cid else find_categories(imported.graph, inputs),
+        operators=operators,
+        categories=categories,
     )
 
 

@@ -26,7 +26,9 @@ _EMPTY_PLACES_MAX: Final = 1 << 12
 """Along the other axes of an empty input. They take no bytes in a row, but time and memory."""
 SHADES_BYTES: Final = 3 * 256 * 4
 Shape = tuple[int, ...]
-_Name = Annotated[str, Size(0, 1 << 12)]
+NAME_BYTES_MAX: Final = 1 << 12
+_Name = Annotated[str, Size(0, NAME_BYTES_MAX)]
+_Names = Annotated[tuple[_Name, ...], Size(0, CLASSES_MAX)]
 _Type = Annotated[int, Range(min(TYPES), max(TYPES))]
 _Axes = Annotated[tuple[Annotated[int, Range(0, 1 << 31)] | None, ...], Size(0, RANK_MAX)]
 _Place = Annotated[int, Range(0, OUTPUTS_MAX - 1)]
@@ -117,11 +119,18 @@ class GraphDocument:
 
     inputs: Annotated[tuple[GraphInput, ...], Size(1, CELLS_MAX)]
     outputs: Annotated[tuple[GraphOutput, ...], Size(1, OUTPUTS_MAX)]
-    classes: Annotated[tuple[_Name, ...], Size(0, CLASSES_MAX)] = ()
+    classes: _Names = ()
     logits: ScoreKind = ScoreKind.SCORES
     """What config.json says of scores that are no probabilities."""
     shades: Annotated[bytes, Size(0, SHADES_BYTES)] = b""
     """For images: the float32 that each value of each colour becomes."""
+    categories: Annotated[tuple[_Names, ...], Size(0, CELLS_MAX)] = ()
+    """For each input, the texts that its encoder knows. Agents need them without the graph."""
+    searches: bool = False
+    """Whether shapes depend on values. An output's first axis may then count finds, not rows."""
+
+    def counts_finds(self, output: GraphOutput) -> bool:
+        return self.searches and (output.axes is None or output.axes[:1] == (None,))
 
     def count_cells(self) -> int:
         return sum(own.size if own.is_text else 1 for own in self.inputs)

@@ -81,4 +81,5 @@ def refuse_foreign(path: Path) -> None:
     if kinds and not re.match(_SAFETENSORS, start, re.DOTALL):
         why = f"{path.name} is {kinds[0].name}, which AIOS never loads. Export the model as ONNX:"
         lines = (f"    {line}" for line in kinds[0].export)
-        raise Invalid("model_not_exported", join_lines(why, *lines))
+        more = "docs/computing/own-model.md has whole examples, also with columns of texts."
+        raise Invalid("model_not_exported", join_lines(why, *lines, more))

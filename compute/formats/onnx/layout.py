@@ -30,15 +30,10 @@ _SLACK: Final = 1e-3
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
 
 
-def find_layout(
-    document: GraphDocument, samples: Sequence[Sequence[Tensor]], *, may_vary: bool = False
-) -> ResultLayout:
-    """Lay out results. samples: all outputs of each of some rows.
-
-    may_vary: the graph searches, so a first axis may count what it finds instead of rows.
-    """
+def find_layout(document: GraphDocument, samples: Sequence[Sequence[Tensor]]) -> ResultLayout:
+    """Lay out results. samples: all outputs of each of some rows."""
     seen = [*zip(*samples or [[*map(_stand_in, document.outputs)]], strict=True)]
-    forms = [_find_form(*pair, may_vary) for pair in zip(document.outputs, seen, strict=True)]
+    forms = [_find_form(document, *pair) for pair in zip(document.outputs, seen, strict=True)]
     classes, kind = {*document.classes}, ScoreKind.SCORES
     if len(classes) < 2:
         return ResultLayout(tuple(forms))
@@ -95,11 +90,10 @@ def _stand_in(output: GraphOutput) -> Tensor:
     return np.broadcast_to(np.zeros((), TYPES[output.type]), shape if is_possible else ())
 
 
-def _find_form(output: GraphOutput, seen: Sequence[Tensor], may_vary: bool) -> OutputForm:
+def _find_form(document: GraphDocument, output: GraphOutput, seen: Sequence[Tensor]) -> OutputForm:
     first, type = seen[0], number_type(seen[0].dtype)
     axes = (None,) * first.ndim if output.axes is None else output.axes
-    may_count = may_vary and axes[:1] == (None,)
-    has_row_axis = not may_count and all(y.shape[:1] == (1,) for y in seen)
+    has_row_axis = not document.counts_finds(output) and all(y.shape[:1] == (1,) for y in seen)
     is_free = None in (axes[1:] if has_row_axis else axes)
     is_flat = first.size == max(first.shape, default=1)
     is_narrow = 0 < first.size <= (1 if first.dtype == TEXT else COLUMNS_MAX)

@@ -30,6 +30,10 @@ def match_columns(
         for own in inputs
         if columns.spelling(own.name) and not (options.columns and own.size != 1)
     }
+    for own in inputs:
+        if own.size == 1 and not columns.spelling(own.name):
+            renamed = [name for name in header.column_names if _as_converted(name) == own.name]
+            found |= {own: renamed} if len(renamed) == 1 else {}
     taken = {name for names in found.values() for name in names}
     series = _find_series([name for name in header.column_names if name not in taken])
     for own in inputs:
@@ -51,6 +55,11 @@ def match_columns(
     elif lacking:
         raise lacking_columns(lacking, header.column_names)
     return [found[own] for own in inputs]
+
+
+def _as_converted(name: str) -> str:
+    """Give the name that skl2onnx makes of a column's, such as `Price____` of `Price (€)`."""
+    return re.sub(r"^(?=[0-9])|[^\w+]", "_", name)
 
 
 def _tell_columns(own: GraphInput, names: Sequence[str]) -> str:

@@ -32,8 +32,6 @@ _FOUND_BYTES: Final = 1 << 16
 """Room for what a graph finds in a row, even if it found nothing in the samples."""
 _BOXES_WORK: Final = 1 << 32
 """Keeping 300 of 8,400 boxes, as YOLO may, even if the samples show nothing."""
-_SEARCHES: Final = frozenset({"NonZero", "NonMaxSuppression", "Compress", "Unique", "StringSplit"})
-"""The shapes of their outputs depend on values."""
 
 
 class _Sample(NamedTuple):
@@ -57,9 +55,7 @@ def measure_terms(model: "OnnxModel", blocks: Iterable[RowBlock]) -> RowTerms:
     if not samples and (fault := tried[-1].outcome.fault):
         why = f"the model fails on all {len(tried)} rows that were tried: {fault.message}"
         raise Invalid(fault.code, why)
-    operators = model.companions.operators
-    # The graphs of AIOS look for the distinct texts of a column, of which a row has one.
-    searches = bool(operators & _SEARCHES) and not model.companions.is_ours
+    operators, searches = model.companions.operators, document.searches
     outputs = [[y[0, ...] for y in sample.outcome.outputs] for sample in samples]
     memory = max(sample.outcome.cost.memory_bytes for sample in samples)
     work = max(_bound_work(samples), 2 * max(map(count_text_work, outputs)))
@@ -69,7 +65,7 @@ def measure_terms(model: "OnnxModel", blocks: Iterable[RowBlock]) -> RowTerms:
         min(COST_MAX.work, work),
         min(COST_MAX.memory_bytes, 4 * memory + _ROOM_BYTES),
         ROW_BYTES_MAX,
-        find_layout(document, outputs, may_vary=searches),
+        find_layout(document, outputs),
     )
     return replace(terms, result_bytes=_bound_result(document, terms, samples, searches))
 

@@ -13,7 +13,7 @@ from compute.formats.onnx.layout import find_layout, is_regression, read_scores,
 from compute.formats.onnx.rows import widen
 from compute.formats.onnx.values import describe_input, read_value
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import listed, quoted
 
 if TYPE_CHECKING:
     from compute.exact.graph.program import Outcome
@@ -33,6 +33,9 @@ class RunningGraph(Protocol):
 
 def read_question(document: GraphDocument, input: Json) -> list[Tensor]:
     """Make the feeds of one row. Raises Invalid(`question_malformed`)."""
+    names = [own.name for own in document.inputs]
+    if len(absent := [name for name in names if not {name, f"{name}_0"} & input.keys()]) > 1:
+        raise malformed(f"the model also needs {listed(absent)}; null is a gap", absent[0])
     feeds = []
     for own in document.inputs:
         try:
@@ -92,7 +95,7 @@ def _describe(document: GraphDocument, outputs: Sequence[Tensor]) -> Json | Inva
     if layout.label is not None:
         answer["prediction"] = outputs[layout.label].item()
     others = {
-        own.name: _plain(y[0, ...] if y.shape[:1] == (1,) else y)
+        own.name: _plain(y[0, ...] if y.shape[:1] == (1,) and not document.counts_finds(own) else y)
         for place, (own, y) in enumerate(zip(document.outputs, outputs, strict=True))
         if place not in (layout.label, layout.scores)
     }

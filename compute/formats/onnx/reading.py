@@ -50,6 +50,8 @@ _BLANK: Final = RowError("text_blank", "the text is blank")
 def read_input(source: TableInput, model: "Companions", rows_max: int) -> Questions:
     """Read any input in blocks of at most so many rows. Raises as `match_columns`."""
     is_archive = source.path.suffix.lower() == ".npz" and not source.options.columns
+    if not model.document.classes and any(own.name == "logits" for own in model.document.outputs):
+        source.notes.append("for classes in place of logits, put id2label into a config.json")
     if model.shaping is not None:
         if is_archive or source.options.columns:
             why = "with its preprocessor_config.json beside it, this model takes only images"

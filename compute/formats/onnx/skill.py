@@ -9,7 +9,7 @@ import threading
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from itertools import count, takewhile
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import numpy as np
 
@@ -33,6 +33,7 @@ from compute.answers.skills import (
 )
 from compute.exact.graph.form import Tensor
 from compute.features.api import read_pixels
+from compute.formats.onnx.categories import map_spellings
 from compute.formats.onnx.document import GraphDocument, GraphInput, InputSource
 from compute.formats.onnx.values import describe_input
 from compute.images.squares import ShapedSquare
@@ -41,13 +42,35 @@ from p2p_aios.tables.names import listed, quoted
 from p2p_aios.types.answers import Skill
 
 if TYPE_CHECKING:
-    from compute.formats.onnx.model import OnnxModel
+    from compute.exact.graph.form import Tensor
+    from compute.formats.onnx.companions import Companions
 
 _CUT: Final = "truncated"
+_WORDS: Final = {"": None, "True": True, "False": False}
 _JSON_TYPES: Final = {"f": ["number", "null"], "O": ["string", "null"], "b": "boolean"}
 
 
-def make_skill(model: "OnnxModel") -> "GraphSkill":
+class AskedModel(Protocol):
+    """What a skill needs of an `OnnxModel`."""
+
+    @property
+    def document(self) -> GraphDocument: ...
+
+    @property
+    def beside(self) -> "Companions | None": ...
+
+    @property
+    def companions(self) -> "Companions": ...
+
+    @property
+    def program(self) -> object: ...
+
+    def read_input(self, input: Json) -> list["Tensor"]: ...
+
+    def answer(self, inputs: list[Json]) -> list[Json | Invalid]: ...
+
+
+def make_skill(model: AskedModel) -> "GraphSkill":
     """Choose the skill by what the model takes. Raises as `ShapedSquare`."""
     inputs = model.document.inputs
     if any(own.has_pixels for own in inputs):
@@ -63,7 +86,7 @@ class GraphSkill:
     skill = Skill.DECIDE
     subject = "one case"
 
-    def __init__(self, model: "OnnxModel") -> None:
+    def __init__(self, model: AskedModel) -> None:
         self._model, self._inputs = model, model.document.inputs
         self._names = {own.name for own in self._inputs}
         classes, names = model.document.classes, [own.name for own in model.document.outputs]
@@ -71,6 +94,8 @@ class GraphSkill:
         self.description += f" It knows {listed(classes)}." if classes else ""
         self.input_schema = record({own.name: _describe_input(own) for own in self._inputs})
         self.output_schema = _describe_output(model.document)
+        pairs = zip(self._inputs, model.document.categories, strict=False)
+        self._spellings = {own.name: map_spellings(known) for own, known in pairs if known}
 
     def load(self) -> None:
         _ = self._model.program
@@ -107,15 +132,32 @@ class GraphSkill:
         return outputs
 
     def _feed(self, arguments: Json) -> Json:
-        """A category such as a postcode may come as a number."""
-        texts = (own.name for own in self._inputs if own.is_text)
-        coded = {name: str(code) for name in texts if _is_code(code := arguments.get(name))}
-        return arguments | coded
+        given = (own for own in self._inputs if own.name in arguments)
+        return arguments | {own.name: self._spell(own, arguments[own.name]) for own in given}
+
+    def _spell(self, own: GraphInput, value: Any) -> Any:
+        """Read a value as a table's cell. A category such as a postcode may come as a number."""
+        if not own.is_text:
+            return _WORDS.get(value, value) if isinstance(value, str) else value
+        if not (value is None or isinstance(value, str) or _is_code(value)):
+            return value
+        text, known = "" if value is None else str(value), self._spellings.get(own.name, {})
+        return known.get(text, known.get(text.strip(), text))
+
+    def _list_unknown(self, arguments: Json) -> list[str]:
+        fed = self._feed(arguments)
+        return [
+            name
+            for name, known in self._spellings.items()
+            if isinstance(fed.get(name), str) and fed[name] not in known
+        ]
 
     def _output(self, asked: ReadQuestion, answer: Json) -> Json:
         """In the words of the agents that AIOS has trained."""
         classes = self._model.document.classes
         output: Json = {name: answer[name] for name in ("scores", "outputs") if name in answer}
+        if self._spellings:
+            output["unknown_values"] = self._list_unknown(asked.arguments)
         if "probabilities" in answer:
             chosen = classes.index(str(answer["prediction"]))
             probabilities = np.array([*answer["probabilities"].values()])
@@ -131,7 +173,7 @@ class TokenGraphSkill(GraphSkill):
 
     subject = "the tokens of a text"
 
-    def __init__(self, model: "OnnxModel") -> None:
+    def __init__(self, model: AskedModel) -> None:
         super().__init__(model)
         self.output_schema["properties"][_CUT] = {"type": "boolean"}
 
@@ -166,7 +208,7 @@ class TextGraphSkill(TokenGraphSkill):
 
     subject = "a text"
 
-    def __init__(self, model: "OnnxModel") -> None:
+    def __init__(self, model: AskedModel) -> None:
         super().__init__(model)
         self._tokens = require(model.companions.tokens, "only a tokenizer marks inputs as tokens")
         self._lock = threading.Lock()
@@ -189,7 +231,7 @@ class ImageGraphSkill(GraphSkill):
 
     subject = "an image"
 
-    def __init__(self, model: "OnnxModel") -> None:
+    def __init__(self, model: AskedModel) -> None:
         super().__init__(model)
         shaping = model.beside.shaping if model.beside else None
         self.image = ShapedSquare(shaping) if shaping else None
@@ -259,5 +301,8 @@ def _describe_output(document: GraphDocument) -> Json:
         "type": ["string", "number", "boolean", "null"],
         "description": "The class, or the model's only value. Null if it abstains.",
     }
+    if any(document.categories):
+        unknown = "Inputs whose text is none of the model's categories."
+        fields["unknown_values"] = array(TEXT) | {"description": unknown}
     outputs = record({own.name: {} for own in document.outputs}, ())
     return record(fields | {"outputs": outputs | {"description": "All other outputs."}}, ())

@@ -15,6 +15,7 @@ from typing import Any, ClassVar, Final, Self
 from compute.answers.api import ModelUse, OpenedModel, skills_of
 from compute.answers.embedding import EmbedSkill
 from compute.answers.skills import ModelSkill
+from compute.engines import FORMATS, load_code
 from compute.exact import transformer
 from compute.features.document import ImageFeature
 from compute.formats.transformers.pixels import PixelEmbedSkill
@@ -113,9 +114,8 @@ class TransformersModel(OpenedModel):
 
     @cached_property
     def _packed(self) -> OpenedModel:
-        from compute.formats.transformers.folder import FolderModel
-
-        return FolderModel.pack(self)
+        packed: OpenedModel = load_code(FORMATS["folder"].code).pack(self)
+        return packed
 
     def list_skills(self) -> list[ModelSkill]:
         pretrained = self.pretrained

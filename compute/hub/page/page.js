@@ -37,7 +37,7 @@ const isNested = (schema) => schema.type === "array" && (schema.items.type ?? "a
 function field(name, schema) {
   const choices = (schema.enum ?? schema.examples ?? []).flat().filter((choice) => choice !== null);
   if (isNested(schema)) return make("label", {}, `${name}, as JSON`, make("textarea", { name, placeholder: schema.description ?? "" }));
-  if (schema.type === "array") return make("label", {}, `${name}, separated by commas`, make("textarea", { name, placeholder: choices.join(", ") }));
+  if (schema.type === "array") return make("label", {}, `${name}, separated by commas`, make("textarea", { name, placeholder: choices.join(", ") || (schema.description ?? "") }));
   const list = `choices-${lists++}`;
   const input = make("input", { name, list, autocomplete: "off", placeholder: schema.default ?? schema.description ?? "" });
   return make("label", {}, name, input, make("datalist", { id: list }, choices.map((value) => make("option", { value }))));
@@ -59,7 +59,9 @@ const shortened = (text) => (text.length > 200 ? `${text.slice(0, 200)} … (the
 function valueOf(text, schema) {
   if (isNested(schema) || schema.type === "boolean") return jsonOrText(text);
   if (schema.type === "array") {
-    return text.split(/[,\n]/).map((part) => part.trim()).filter(Boolean).map((part) => valueOf(part, schema.items));
+    const parts = text.trim().split(/,\n?|\n/).map((part) => part.trim());
+    const hasGaps = [schema.items.type].flat().includes("null") && parts.length === schema.maxItems;
+    return parts.filter((part) => part || hasGaps).map((part) => valueOf(part, schema.items));
   }
   if (!text.trim()) return null;
   const isNumber = [schema.type].flat().some((type) => type === "number" || type === "integer");
@@ -115,7 +117,7 @@ function shown(answer, agent) {
   const text = JSON.stringify(receipt, null, 1);
   const href = `data:application/json,${encodeURIComponent(JSON.stringify({ ...answer, receipt: { ...receipt, proofs: agent.proofs } }, null, 1))}`;
   return [
-    !output.items && make("p", { class: "result" }, headline(output)),
+    headline(output) !== undefined && make("p", { class: "result" }, headline(output)),
     agent.image && seen(receipt.input.pixels, agent.image.side),
     output.items?.length === 0 && make("p", {}, "No other item is left."),
     output.unknown_values?.length > 0 && make("p", { class: "fault" }, `The model has not learned the value of ${output.unknown_values.join(", ")}.`),

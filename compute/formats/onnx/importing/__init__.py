@@ -1,6 +1,6 @@
 """Turns an ONNX file into a graph, on its owner's machine. Nothing else reads protobuf.
 
-Receipts hash the graph, so it must follow from the file alone. The package `onnx` only parses:
+Receipts hash the graph, so it must follow from the file alone. ONNX's package only parses:
 its version converter, shape inference and function bodies change between its releases.
 
 `drafts` lists the nodes that the outputs need, `opsets` rewrites old forms, and `assembly` numbers
