@@ -8,6 +8,7 @@ from numpy import inf, nan
 
 from compute.exact.graph.form import Cost, Graph, Node
 from compute.exact.graph.loops import reference
+from compute.exact.graph.meter import NODE_WORK
 from compute.exact.graph.program import Program
 from p2p_aios.errors import Invalid
 from tests.graphs.building import calculate, fingerprint, one_node, run_together, tensor
@@ -134,6 +135,18 @@ def test_a_general_power_costs_more_than_a_usual_one():
     outcomes = run(one_node("Pow", fed=2), np.ones((4, 10_000)), [2, 3, 0.5, 2.5])
     *usual, general = (it.cost.work for it in outcomes)
     assert 10 * max(usual) < general
+
+
+@pytest.mark.parametrize("graph", [one_node("ReduceMax", [2]), one_node("GlobalMaxPool")])
+def test_each_result_of_a_maximum_is_charged(graph):
+    (long,), (short,) = (run(graph, np.ones((1, 1, *s))) for s in ((2, 50_000), (50_000, 2)))
+    assert 2 * long.cost.work < short.cost.work
+
+
+def test_each_step_of_a_recurrent_layer_costs_as_much_as_a_node_for_each_gate():
+    weights, x = np.ones((1, 4, 1), np.float32), np.ones((1, 50, 1, 1), np.float32)
+    (outcome,) = run(one_node("LSTM", weights, weights, hidden_size=1), x)
+    assert outcome.cost.work > 50 * 4 * NODE_WORK
 
 
 def test_long_texts_cost_more_to_compare():

@@ -6,7 +6,7 @@ import numpy as np
 
 from compute.exact.graph import windows
 from compute.exact.graph.calls import Call
-from compute.exact.graph.floats import mean
+from compute.exact.graph.floats import extreme, mean
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.meter import CALL_WORK, PRODUCT_WORK, VALUE_WORK, check
 from compute.exact.graph.registry import Flag, Floats, Ints, Numbers, operator
@@ -69,9 +69,7 @@ def global_average_pool(call: Call, x: Floats) -> Tensor:
 @operator("GlobalMaxPool")
 def global_max_pool(call: Call, x: Floats) -> Tensor:
     check(x.ndim > 3 and x.size, "the input has no spatial axis")
-    call.make_like(x, 4 * VALUE_WORK, copies=2)
-    y: Tensor = x.max(axis=tuple(range(3, x.ndim)), keepdims=True) + 0
-    return y
+    return extreme(np.maximum, call, x, range(3, x.ndim))
 
 
 def _combine(call: Call, x: Tensor, axes: list[Axis], combine: np.ufunc, fill: float) -> Tensor:

@@ -12,7 +12,7 @@ from compute.exact.graph.floats import apply
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.hidden import check_rows, shared
 from compute.exact.graph.loops import Function
-from compute.exact.graph.meter import PRODUCT_WORK, check
+from compute.exact.graph.meter import NODE_WORK, PRODUCT_WORK, check
 from compute.exact.graph.registry import Flag, Indices, Singles, Texts, operator
 
 _ACTIVATIONS: Final[dict[str, Function]] = {
@@ -83,6 +83,7 @@ class _Layer(ABC):
         rows = max(len(own) for own in (x, lengths, h, c) if own is not None)
         shape = (len(self.directions), batch, self.size)
         call.make((steps + 2, *shape), x.itemsize, self.gates * PRODUCT_WORK)
+        call.spend(steps * len(self.directions) * (1 + self.gates) * NODE_WORK)
         y = np.empty((rows, steps, *shape), np.float32)
         states = np.zeros((2, rows, *shape), np.float32)
         for state, given in zip(states, (h, c), strict=True):

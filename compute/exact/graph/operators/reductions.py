@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import partial
-from math import prod
 from typing import Annotated, TypeAlias
 
 import numpy as np
@@ -10,7 +9,7 @@ import numpy as np
 from compute.exact.graph import doubles, floats
 from compute.exact.graph.calls import Call
 from compute.exact.graph.casting import CAST_BYTES, cast
-from compute.exact.graph.floats import LINE_WORK, total
+from compute.exact.graph.floats import LINE_WORK, as_lines, extreme, reduced_shape, total
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.hidden import (
     axis_of,
@@ -72,7 +71,7 @@ def _l1(call: Call, x: Tensor, axes: _Axes) -> Tensor:
 
 
 def _sum_square(call: Call, x: Tensor, axes: _Axes) -> Tensor:
-    call.make_like(x, PRODUCT_WORK)
+    call.make_like(x, 2 * PRODUCT_WORK)
     return total(call, x * x, axes)
 
 
@@ -88,7 +87,7 @@ def _log_sum(call: Call, x: Tensor, axes: _Axes) -> Tensor:
 
 
 def _log_sum_exp(call: Call, x: Tensor, axes: _Axes) -> Tensor:
-    largest = _extreme(np.maximum, call, x, axes)
+    largest = extreme(np.maximum, call, x, axes)
     charge_functions(call, x.shape[1:])
     shift = np.where(np.isfinite(largest), largest, 0)
     y: Tensor = shift + _log_sum(call, doubles.exp(x - shift), axes)
@@ -97,24 +96,10 @@ def _log_sum_exp(call: Call, x: Tensor, axes: _Axes) -> Tensor:
 
 def _product(call: Call, x: Tensor, axes: _Axes) -> Tensor:
     call.make_like(x, LINE_WORK + PRODUCT_WORK, copies=2)
-    shape = [1 if axis in axes else length for axis, length in enumerate(x.shape)]
+    shape = reduced_shape(x, axes)
     if not x.size:
         return np.ones(shape, x.dtype)
-    others = [axis for axis in range(x.ndim) if axis not in axes]
-    lines = x.transpose(*others, *axes).reshape(prod(shape), -1)
-    return np.multiply.accumulate(lines, 1, x.dtype)[:, -1].reshape(shape)
-
-
-def _extreme(function: np.ufunc, call: Call, x: Tensor, axes: _Axes) -> Tensor:
-    call.make_like(x, 4 * VALUE_WORK, copies=2)
-    if x.dtype.kind in "iu":
-        limits: tuple[float, float] = np.iinfo(x.dtype).min, np.iinfo(x.dtype).max
-    else:
-        limits = (-np.inf, np.inf) if x.dtype.kind == "f" else (False, True)
-    initial = limits[0] if function is np.maximum else limits[1]
-    y: Tensor = function.reduce(x, axes, keepdims=True, initial=initial)
-    # Processors differ in the larger of -0 and +0.
-    return y + 0 if x.dtype.kind == "f" else y
+    return np.multiply.accumulate(as_lines(x, axes), 1, x.dtype)[:, -1].reshape(shape)
 
 
 def _find(
@@ -165,8 +150,8 @@ operator("ReduceSumSquare")(partial(_reduce, _sum_square, "fiu"))
 operator("ReduceLogSum")(partial(_reduce, _log_sum, "f"))
 operator("ReduceLogSumExp")(partial(_reduce, _log_sum_exp, "f"))
 operator("ReduceProd")(partial(_reduce, _product, "fiu"))
-operator("ReduceMax")(partial(_reduce, partial(_extreme, np.maximum), "fiub"))
-operator("ReduceMin")(partial(_reduce, partial(_extreme, np.minimum), "fiub"))
+operator("ReduceMax")(partial(_reduce, partial(extreme, np.maximum), "fiub"))
+operator("ReduceMin")(partial(_reduce, partial(extreme, np.minimum), "fiub"))
 operator("ArgMax")(partial(_find, np.argmax))
 operator("ArgMin")(partial(_find, np.argmin))
 operator("CumSum")(partial(_accumulate, np.add))

@@ -19,6 +19,11 @@ def _floats(*shape: int, scale: float = 1.0) -> Tensor:
     return (np.random.default_rng(0).uniform(0.5, 1.5, shape) * scale).astype(np.float32)
 
 
+def _with_gaps(*shape: int, scale: float = 1.0) -> Tensor:
+    """As `Slice` leaves them. numpy then calculates value by value, in short loops."""
+    return _floats(*shape[:-1], shape[-1] + 1, scale=scale)[..., 1:]
+
+
 def _places(below: int, *shape: int) -> Tensor:
     return np.random.default_rng(0).integers(below, size=shape)
 
@@ -95,6 +100,7 @@ COSTLY_GRAPHS: Final[Mapping[str, Callable[[], Case]]] = {
     "subnormal_convolution": lambda: _weighted("Conv", (1, 64, 56, 56), (64, 64, 3, 3)),
     "subnormal_depthwise": lambda: _weighted("Conv", (1, 64, 56, 56), (64, 1, 7, 7), group=64),
     "subnormal_division": lambda: _node("Div", _floats(MANY, scale=SUBNORMAL), _floats(MANY)),
+    "subnormal_squares": lambda: _node("ReduceSumSquare", _with_gaps(1 << 17, 2, scale=TINY)),
     "subnormal_norm": lambda: _weighted("LayerNormalization", (1024, 512), (512,)),
     "subnormal_erf": lambda: _node("Erf", _floats(MANY, scale=TINY)),
     "subnormal_softmax": lambda: _node("Softmax", _floats(1024, 512, scale=120)),
@@ -105,6 +111,8 @@ COSTLY_GRAPHS: Final[Mapping[str, Callable[[], Case]]] = {
     "strided_copy": lambda: _node("Transpose", _floats(*[8] * 8)),
     "short_axes": lambda: _node("Add", _floats(MANY // 4, 2, 1), _floats(MANY // 4, 1, 2)),
     "short_sums": lambda: _node("ReduceSum", _floats(MANY, 2), given=[[1]]),
+    "short_maxima": lambda: _node("ReduceMax", _with_gaps(4096, *[2] * 6), given=[[0, 2, 4, 6]]),
+    "short_pool": lambda: _node("GlobalMaxPool", _with_gaps(1, 1 << 17, 2)),
     "short_softmax": lambda: _node("Softmax", _floats(1 << 18, 2)),
     "random_gather": lambda: _node("Gather", _floats(4 * MANY), _places(4 * MANY, 4 * MANY)),
     "random_scatter": lambda: _node(
@@ -122,6 +130,12 @@ COSTLY_GRAPHS: Final[Mapping[str, Callable[[], Case]]] = {
     "wide_pool": lambda: _node("MaxPool", _floats(1, 1, 128, 128), kernel_shape=[64, 64]),
     "long_lstm": lambda: _node(
         "LSTM", _floats(2000, 1, 1), given=[_floats(1, 4, 1)] * 2, hidden_size=1
+    ),
+    "long_rnn": lambda: _node(
+        "RNN",
+        _floats(2000, 1, 1),
+        given=[_floats(1, 1, 1), _floats(1, 1, 1), _floats(1, 2), np.array([1999], np.int32)],
+        hidden_size=1,
     ),
     "deep_trees": _deep_trees,
     "text_cases": lambda: _node("StringNormalizer", _words(50_000), case_change_action="LOWER"),
