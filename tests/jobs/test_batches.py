@@ -87,13 +87,15 @@ def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
         assert words in told
     assert "gains nothing" not in told
     assert "would do" in refusal(aios, *PREDICT, "-o", "b.csv", "--price", "0.01")
+    told = refusal(aios, *EMBED[:4], "--model", "other", "-o", "b.csv")
+    assert "its weights are sent" in told
+    assert "batch_unconfirmed" in told
     for words, *line in (
         ("output_is_input", *PREDICT, "-o", "./new.csv", "--overwrite"),
         ("file_exists", *PREDICT, "-o", "texts.csv"),
         ("funds_insufficient", *PREDICT, "-o", "b.csv", "--key", "poor"),
         ("lower --price", *PREDICT, "-o", "b.csv", "--price", "9000"),
         ("--window must be", *PREDICT, "-o", "b.csv", "--window", "1"),
-        ("--allow-batch", *EMBED[:4], "--model", "other", "-o", "b.csv"),
     ):
         assert words in refusal(aios, *line, "--yes")
     with open_batch(BatchTask.PREDICT, "new.csv", "model", "b.csv"):

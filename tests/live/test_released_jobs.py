@@ -269,7 +269,7 @@ def test_a_worker_of_the_release_runs_batches_and_trains_beside_one_of_today(old
         for name in (*EACH_TASK[:-1], "answers.jsonl"):
             buy_from(address, name)
         # As if no worker had the wider grammars.
-        choice = "compute.sdk.buying.batch.choose_offered"
+        choice = "compute.sdk.buying.versions.choose_offered"
         with patch(choice, lambda task, *_: replace(task, version=3)):
             buy_from(address, "calls.jsonl")
         assert address not in buy_engine_parts("beside.jsonl")["workers"]
