@@ -20,6 +20,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.children import python_command
 from testnet.ensemble.control import take_down
 from testnet.folder.layout import layout_at, read_plan, variables
+from tests.hub.onnx_files import write_onnx_files
 from tests.live.manual import Step, aios_at, follow, run, steps_in, steps_of, text_of
 from tests.sdk.test_learning import run_example
 
@@ -49,6 +50,14 @@ def serving(folder, own, *options):
         assert hub.returncode == 0
 
 
+async def wait_for_bond(url, name):
+    """It counts only after the validator has fetched and loaded the model."""
+    async with Client(url) as client:
+        while (record := (await agents.find_agent(client, name)).record).trial:
+            await trio.sleep(0.5)
+    assert record.bond == record.spec.bond > 0
+
+
 def examples(text):
     return re.findall(r"^```python\n(.*?)^```$", text, re.M | re.S)
 
@@ -60,6 +69,7 @@ def exporting(own):
 def test_the_pages(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     training, registering, listing, paying, closing, retiring = steps_in(REGISTERED)
+    asking, bonding = examples(REGISTERED)
     layout = layout_at(tmp_path / "net")
     try:
         follow(tmp_path, steps_of("researchers/fairness.md")[0], training, registering)
@@ -71,14 +81,18 @@ def test_the_pages(tmp_path, monkeypatch, capsys):
             async with Client(own["AIOS_RPC"]) as plain:
                 checkpoint = await plain.checkpoint()
             async with Client(own["AIOS_RPC"], checked=checkpoint) as client:
-                await run_example(example, {"client": client, "bob": bob})
+                await run_example(example, {"agents": agents, "client": client, "bob": bob})
 
         with serving(tmp_path, own, "--ray", own["AIOS_RAY_ADDRESS"], "--replicas", "2") as url:
             waiting = Step(f"until aios agent list | grep -F {url}; do sleep 1; done")
             follow(tmp_path, joining, waiting, listing, paying, closing)
-            trio.run(use, *examples(REGISTERED))
+            trio.run(use, asking)
             assert capsys.readouterr().out == "ALIVE 1\n()\n"
         dispute(tmp_path, joining, retiring, load_keystore(layout.wallet("alice"), None))
+        write_onnx_files(tmp_path)
+        (tmp_path / "claims/model.onnx").rename("claims.onnx")
+        trio.run(use, bonding)
+        trio.run(wait_for_bond, own["AIOS_RPC"], "claims")
     finally:
         trio.run(take_down, layout)
     with serving(tmp_path, {"AIOS_RPC": own["AIOS_RPC"]}) as url:

@@ -168,6 +168,11 @@ def test_one_refusal_names_everything_with_remedies():
     assert all(words in fault.message for words in fault.details["unsupported"] + remedies)
 
 
+def test_the_refusal_of_a_scan_names_the_estimator_that_needs_one():
+    nodes = "y = Scan<body = t (float[] a) => (float[] z) { z = Neg(a) }, num_scan_inputs = 1>(x)"
+    assert "nearest neighbours" in refusal_of(parse(nodes), "graph_unsupported").message
+
+
 @pytest.mark.parametrize(
     ("opset", "nodes", "cause"),
     [

@@ -82,7 +82,7 @@ def _describe_settings(claim: Json) -> str:
     if claim["skill"] in ("chat", "complete"):
         settings.append(f"seed {claim['seed']}")
     if threshold := int(claim["threshold"]):
-        settings.append(f"abstains below {threshold / METRIC_ONE:g}")
+        settings.append(f"a classifier abstains below {threshold / METRIC_ONE:g}")
     if rule := claim.get("embedding"):
         settings.append(f"rule {show_value(rule)}")
     if claim.get("base") and is_transformer(schema.from_json(PretrainedBase, claim["base"])):

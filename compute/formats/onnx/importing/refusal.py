@@ -30,6 +30,7 @@ _REMEDIES: Final = {
         "Loops, branches and sequences do not run: export one step, or unroll them by exporting "
         "with fixed shapes."
     ),
+    r"^Scan$": "The nearest neighbours of scikit-learn need Scan, so take another estimator.",
     r"^(Random|Bernoulli|Multinomial)": (
         "Nobody could check a random result: make the noise an input of the model."
     ),

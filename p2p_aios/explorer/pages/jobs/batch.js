@@ -59,7 +59,7 @@ function Batch({ totals, workers, blocks }) {
           <${Fields} rows=${[
             ["Submitted by", html`<${Id} page="account" id=${totals.submitter} />`],
             ["Engine", totals.engine && engineTitle(totals.engine)],
-            ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Its own. Whoever can read its rows can read the model."],
+            ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Sent by the buyer. Whoever can read the rows can read the model."],
             ["Begun", html`<${Moment} ms=${totals.begun_ms} />`],
             ["Copies", totals.copies > 0 && !isTraining(totals.engine) ? `${count(totals.copies)} of the paid parts. Their rows count once.` : null],
             ["Readers of its rows", isSecret ? null : `${PUBLIC_READERS}${totals.confidential > 0 ? `, except for ${plural(totals.confidential, "confidential part")}` : ""}`],
@@ -86,7 +86,7 @@ const SHARES = [
   ["Worker", ({ worker }) => html`<${Id} page="worker" id=${worker} />`],
   ["Rows", ({ rows }) => count(rows), "number"],
   ["Missed", ({ missed }) => count(missed), "number"],
-  ["Pay", ({ pay }) => html`<${Amount} units=${pay} decimals=${2} />`, "number"],
+  ["Pay", ({ pay }) => html`<${Amount} units=${pay} decimals=${4} />`, "number"],
 ];
 
 /** The chain does not know how many rows a training has. */
