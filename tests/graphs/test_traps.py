@@ -167,6 +167,11 @@ def test_chance_loops_and_the_bits_of_floats_are_refused_at_once():
     assert refusal.value.code == "graph_unsupported"
 
 
+def test_an_operator_without_a_name_is_refused():
+    with pytest.raises(Invalid, match=r"graph_unsupported: .*without a name"):
+        Program(one_node(""), reference)
+
+
 def test_a_node_cannot_read_its_own_output():
     with pytest.raises(Invalid, match="before it is made"):
         Program(Graph(1, (), (Node("Add", (0, 1)),), (1,)), reference)

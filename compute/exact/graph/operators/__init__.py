@@ -18,7 +18,7 @@ for _module in iter_modules(__path__):
 def find_unsupported(node: Node) -> str | None:
     """Name the operator of a node that cannot run, with the option that is the cause."""
     if (operator := OPERATORS.get((node.operator, node.version))) is None:
-        name = ascii(node.operator[:64])[1:-1]
+        name = ascii(node.operator[:64])[1:-1] or "an operator without a name"
         return name if node.version == 1 else f"{name} in version {node.version}"
     fault = operator.find_fault(node)
     return fault and f"{node.operator} {fault}"
