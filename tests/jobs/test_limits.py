@@ -314,6 +314,7 @@ def test_a_training_waits_for_the_store_and_for_a_place(net, aios, limit, monkey
         if cause == FULL_QUEUE:  # The buyer foresees it once, and then the node refuses.
             module = trials if causes.count(cause) == 1 else trial_orders
             monkeypatch.setattr(module, "TRAININGS_OPEN_MAX", 256)
+            store.quota_bytes = 1 << 30  # The audit needs room for the largest state.
         real(self, cause)
 
     limit()
@@ -323,6 +324,7 @@ def test_a_training_waits_for_the_store_and_for_a_place(net, aios, limit, monkey
     for module in (trials, trial_orders):
         monkeypatch.setattr(module, "TRAININGS_OPEN_MAX", 0)
     monkeypatch.setattr(pacing.Pacing, "pause", pause)
+    monkeypatch.setattr("p2p_aios.ledger.compute.trainings.verdicts.AUDITED_ONE_OF", 1)
     guest = replace(aios, variables=aios.variables | {"AIOS_TOKEN": ""})
     with net.working():
         status, out, errors = guest.run(*TRAIN, "--model", "linear", "-o", "waited", "--yes")

@@ -22,7 +22,7 @@ from compute.exact.compiling import _CheckedCache
 from tests.compute.contributor.planned_parts import *
 from tests.compute.contributor.test_batch_worker import make_part
 
-_warm_actor()
+_warm_actor(runs_graphs=False)
 _CheckedCache._load_overload = lambda cache, *_: sys.exit(f"not warm: {cache}")
 make_part(pathlib.Path(sys.argv[1]))
 for model in ("trees", "linear", "mlp"):
