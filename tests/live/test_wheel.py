@@ -149,9 +149,18 @@ def test_only_the_pump_pytorch_and_tests_of_contracts_need_an_extra_to_be_import
     others = {module: name for module, name in others.items() if name != "pytest"}
     of_tests = {module.rpartition(".")[2] for module, name in missing.items() if name == "pytest"}
     assert of_tests == {"fixtures", "test_contract"}
+    for name in ("comparing", "part"):  # The next test shows that no command gets that far.
+        assert others.pop(f"testnet.lab.bench.graphs.{name}") == "onnxruntime"
     assert set(others.values()) <= {"torch", "peft"}
     trainers = (".train_cnn", ".fit.twin", ".lora.network", ".lora.training")
     assert all(".pytorch." in module or module.endswith(trainers) for module in others), others
+
+
+def test_the_benchmark_of_graphs_names_the_extra_that_it_needs(user):
+    (user.folder / "data/onnx").mkdir(parents=True)
+    line = "--json bench batch --part onnx --data data"
+    said = json.loads(user.run("aios", *line.split(), status=3))
+    assert said["error"]["code"] == "peer_not_installed"
 
 
 def test_a_job_ends_with_the_receipt_that_a_checkout_would_give(testnet):
