@@ -34,7 +34,7 @@ def create_old(root, options, **wishes):
     create(layout := layout_at(root), Wish(1, 1, has_tables=bool(options), **wishes))
     (layout.worker("worker-0") / SITE_FILE).unlink(missing_ok=True)
     plan = json.loads(layout.plan_file.read_text()) | {"worker_options": options}
-    del plan["has_tables"], plan["studies"]
+    del plan["has_tables"], plan["studies"], plan["brought_mib"]
     layout.plan_file.write_text(json.dumps(plan))
     return layout
 
