@@ -23,8 +23,11 @@ from p2p_aios.types.transaction import SALT_MAX, CheckedTransaction
 from p2p_aios.types.views import TransactionState, TransactionStatus
 from p2p_aios.units import Address, Amount, Hash, Height
 
-FRESH_S: Final = 30
-"""Longest time for which a known height is used to calculate expiry heights."""
+FRESH_S: Final = 2
+"""Longest time for which a known height is used to calculate expiry heights.
+
+It is short because blocks on demand come faster than the chain's interval says. A node accepts a
+transaction with a single block left, which then expires if that block is already being made."""
 SIGNINGS_MAX: Final = 64
 """How often an action is signed if other programs keep taking the account's next nonce."""
 RIVAL_PAUSE_S: Final = 0.1

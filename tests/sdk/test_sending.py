@@ -66,7 +66,22 @@ async def test_a_known_height_is_not_used_for_longer_than_quick_blocks_allow() -
         assert (await client.account(ALICE.address)).nonce == 2
 
 
-async def test_what_was_signed_for_an_old_height_is_signed_again_and_paid_once() -> None:
+async def test_blocks_on_demand_do_not_use_up_the_lifetime_of_a_later_transaction() -> None:
+    params = replace(GENESIS.params, block_interval_ms=10_000, transaction_lifetime_blocks=8)
+    async with (
+        open_solo(replace(GENESIS, params=params), VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url) as client,
+    ):
+        await client.send(ALICE, GIFT)
+        await make_blocks(solo, 7)
+        await trio.sleep(2.1)
+        await client.send(ALICE, GIFT)
+        assert [each.body.expires for each in solo.waiting] == [await solo.height() + 8]
+
+
+async def test_what_was_signed_for_an_old_height_is_signed_again_and_paid_once(monkeypatch) -> None:
+    monkeypatch.setattr(sender, "FRESH_S", 30)
     params = replace(GENESIS.params, block_interval_ms=10_000, transaction_lifetime_blocks=8)
     async with (
         open_solo(replace(GENESIS, params=params), VALIDATOR) as solo,
