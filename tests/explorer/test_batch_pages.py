@@ -137,6 +137,15 @@ async def test_engines_and_a_hand_back_are_shown_and_proven(backend, tmp_path):
             assert browser.complaints == []
 
 
+async def test_a_batch_without_a_base_does_not_claim_that_a_model_was_sent(backend, tmp_path):
+    async with keeping_histories(backend, tmp_path / "index"):
+        id = await decline_part(backend, COUNTING)
+        await await_histories(backend)
+        async with proving(tmp_path / "browser", backend) as browser:
+            await visit(browser, f"batch/{id.hex()}")
+            await see(browser, "No published one. If the buyer has sent a model, whoever can read")
+
+
 async def test_a_training_shows_what_it_waits_for_and_why_a_worker_has_left(backend, tmp_path):
     async def see_proven(*texts):
         await see(browser, *texts)

@@ -26,6 +26,7 @@ from compute.sdk.answer_checks import recompute_pretrained
 from compute.sdk.brought_agents import check_brought, open_brought
 from compute.verify.answers import repeat_brought
 from p2p_aios.cli.agent import serving
+from p2p_aios.cli.agent.origins import question_rows
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.agents import disputes
@@ -145,6 +146,9 @@ async def test_each_protocol_gives_a_true_receipt(root, name, arguments, decisio
         assert receipt.output["decision"] == decision
         checks = recompute_pretrained(verify_answer_offline(receipt), receipt, root / name)
         assert (checks.differences, checks.is_recomputed, checks.chosen_by_hub) == ((), True, ())
+        assert (
+            "a classifier abstains below 0.6" in dict(question_rows(checks.origins[0]))["settings"]
+        )
 
 
 @pytest.mark.parametrize(

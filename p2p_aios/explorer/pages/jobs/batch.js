@@ -59,7 +59,7 @@ function Batch({ totals, workers, blocks }) {
           <${Fields} rows=${[
             ["Submitted by", html`<${Id} page="account" id=${totals.submitter} />`],
             ["Engine", totals.engine && engineTitle(totals.engine)],
-            ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "Sent by the buyer. Whoever can read the rows can read the model."],
+            ["Model", totals.model ? html`<${Quote} text=${totals.model} />` : "No published one. If the buyer has sent a model, whoever can read the rows can read it too."],
             ["Begun", html`<${Moment} ms=${totals.begun_ms} />`],
             ["Copies", totals.copies > 0 && !isTraining(totals.engine) ? `${count(totals.copies)} of the paid parts. Their rows count once.` : null],
             ["Readers of its rows", isSecret ? null : `${PUBLIC_READERS}${totals.confidential > 0 ? `, except for ${plural(totals.confidential, "confidential part")}` : ""}`],
