@@ -37,6 +37,9 @@ class Identity:
     params: Params
     keys: KeyPair
     """Keys of the validator. It signs only in epochs in which it has a seat."""
+    has_had_journal: bool = False
+    """Whether a journal was made together with the key. Then an empty journal shows a loss, and
+    never a new network (see `memory`)."""
 
 
 @dataclass(slots=True)

@@ -102,11 +102,14 @@ def _is_watching(x: Instance, reached: Position) -> bool:
 
 
 def _is_beginning(x: Instance) -> bool:
-    """Whether the network is new: members with a quorum of the weight know no certificate."""
+    """Whether we may take the network for new: members with a quorum of the weight know no
+    certificate, and nothing shows that we have lost a journal."""
     if x.memory.watch is not None:
         return False
     if len(x.roster.committee.members) == 1:
         return True  # nobody else ever got a vote of ours
+    if x.identity.has_had_journal and not x.memory.is_unused:
+        return False
     if x.epoch > 0 or x.view > 1 or x.candidates.tip.height > 0:
         return False
     return is_quorum_here(x)

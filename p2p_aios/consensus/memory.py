@@ -22,11 +22,29 @@ epoch is for the same block. So a certificate counts only if it is for an earlie
 epoch ends first, the validator can have voted at most in the first view of the next epoch, and
 signs from the second one on.
 
-**A new network** has no votes yet. Members without a memory tell others in which view they are
-(`Listening`). The first view begins when members with a quorum of the weight, including the
-validator itself, are in the first view of epoch 0, and nobody has sent a certificate. Then there
-are no forgotten votes. If a member has votes of the listening validator, it sends them back, so
-that the validator does not contradict even those.
+**A key that has never signed** has nothing to contradict. It must not wait for the others to go on,
+because they may need its weight. Only the program that makes a key can know this, so it also makes
+the journal, with the record `UNUSED`. A `Forgotten` is durable before the first vote, and ends the
+effect of this record. So as long as the record holds, no vote was signed with this journal, and the
+key has had no other one. The validator tells the others in which view it is (`Listening`), and
+begins as soon as members with a quorum of the weight, itself included, are in this view. If that is
+not the chain's first view, it nullifies the view, as in `resuming`.
+
+Nothing else proves that a key has never signed:
+
+- An empty journal does not. The folder may be wiped, the key copied to another machine, or the same
+  genesis started again. Height 0 does not either, because votes come before the first block.
+- A backup has no journal, and a restored one begins with `Restored`. A copy of an unused journal
+  gets this record too, because the original may have signed since (`node.voting.restoring`).
+- A whole disk that is put back cannot be told from the original, at any age. That is why even an
+  unused key waits for a quorum: it signs nothing in the old views through which it catches up.
+
+**A founder of a release up to 0.14.0** has no journal before its first start, and neither has a key
+that another program made. An empty journal must let it begin, so it presumes that the network is
+new if members with a quorum of the weight, itself included, are in the first view of epoch 0. This
+is no proof: it may have voted in this view and then lost its journal. Members that have such votes
+send them back, so that it does not contradict those. A validator that is known to have had a
+journal (`Identity.has_had_journal`) never presumes this, unless it is the only member.
 
 **A restored validator** knows that its network is not new. It also looks for its original before it
 listens (`doppelganger`). Members without a memory may have gone back, so their `Listening` does not
@@ -50,11 +68,13 @@ from p2p_aios.consensus.records import (
 from p2p_aios.errors import Corrupt
 from p2p_aios.types.block import Proposal
 from p2p_aios.types.committee import is_quorum
-from p2p_aios.units import UINT64_MAX, Address, Epoch, Hash, View
+from p2p_aios.units import UINT64_MAX, Address, Epoch, Hash, Height, View
 
 EVERY_VIEW: Final = View(UINT64_MAX)
 START: Final[Position] = (Epoch(0), View(0))
 """Position before the first vote of a chain."""
+UNUSED: Final = Resumed(Height(0), Height(UINT64_MAX))
+"""The first record of a journal that is made together with its key: it may begin at any height."""
 
 
 @dataclass(slots=True)
@@ -77,6 +97,11 @@ class Memory:
     @property
     def is_lost(self) -> bool:
         return self.forgotten is None
+
+    @property
+    def is_unused(self) -> bool:
+        """Whether the journal is as old as the key, and the key has signed no vote yet."""
+        return self.resumed == UNUSED
 
     def barred_view(self, epoch: Epoch) -> View:
         """The last view of an epoch in which we may have forgotten votes. We do not vote up to this

@@ -41,7 +41,10 @@ class Restored:
 @dataclass(frozen=True, slots=True)
 class Resumed:
     """If the chain stands still at one of these heights, we need not wait for a later certificate
-    (see `resuming`). This holds until the next `Forgotten` or `Restored`."""
+    (see `resuming`). This holds until the next `Forgotten` or `Restored`.
+
+    The journal of a new key begins with such a record for all heights (`memory.UNUSED`).
+    """
 
     lowest: Height
     highest: Height

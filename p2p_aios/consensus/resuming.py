@@ -13,6 +13,8 @@ member that has such a vote has left this view, and brings us along if it is con
 Two risks remain, and that is why the operator must ask for it. If no honest member with a memory
 has got that certificate, whoever has kept the vote has evidence. And if a later block was final
 somewhere, the chain forks.
+
+A key that has never signed runs neither risk, so it goes this way at any height (`memory.UNUSED`).
 """
 
 from p2p_aios.consensus.events import Now

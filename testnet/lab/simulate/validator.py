@@ -29,6 +29,7 @@ from p2p_aios.consensus.events import (
     Verify,
 )
 from p2p_aios.consensus.instance import Identity
+from p2p_aios.consensus.memory import UNUSED
 from p2p_aios.consensus.records import Forgotten, JournalRecord, position_of
 from p2p_aios.consensus.simplex import Simplex
 from p2p_aios.crypto.keys import KeyPair
@@ -53,7 +54,9 @@ class SimulatedValidator:
         self.index = index
         self.keys = keys
         self.begin_anew()
-        self.journal: list[JournalRecord] = []
+        self.journal: list[JournalRecord] = [UNUSED]
+        self.has_had_journal = True
+        """False, with an empty journal, stands for a folder of a release up to 0.14.0."""
         self.persisted: set[Vote] = set()
         """All votes that were ever on disk. The journal itself removes old ones."""
         drawn = world.draw((-world.conditions.skew_ms, world.conditions.skew_ms))
@@ -84,7 +87,7 @@ class SimulatedValidator:
         self._overlays.clear()
         self._is_waiting = self._is_syncing = False
         self.core = Simplex(
-            Identity(CHAIN_ID, self.world.params, self.keys),
+            Identity(CHAIN_ID, self.world.params, self.keys, self.has_had_journal),
             self.ledger.anchor(),
             self.ledger.next_committee(),
             tuple(self.journal),
