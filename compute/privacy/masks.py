@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from compute.exact.quantize import Int32s
-from p2p_aios.crypto.shamir import split_secret, to_element
+from compute.privacy.seed_shares import split_secret, to_element
 from p2p_aios.types.masking import SEALED_BYTES, SEED_BYTES, MaskedMember, RoundKeys
 from p2p_aios.units import Address
 

@@ -6,6 +6,7 @@ s is refused, so that only the signer can make a second valid signature of a mes
 """
 
 import hashlib
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final
@@ -30,20 +31,21 @@ KNOWN_KEYS_MAX: Final = 8192
 class KeyPair:
     """A secret key with its public key and address."""
 
-    secret: bytes = field(repr=False)
-    """32 bytes: a number from 1 to order-1, big-endian."""
+    secret: bytes = field(repr=False, compare=False)
+    """32 bytes: a number from 1 to order-1, big-endian. Pairs are compared by their public keys."""
     public_key: PublicKey
     address: Address
 
     @staticmethod
     def from_secret(secret: bytes) -> "KeyPair":
         """Raises Invalid(`key_malformed`) if the number is out of range."""
-        if len(secret) != 32 or not 0 < int.from_bytes(secret, "big") < ORDER:
-            raise Invalid(
-                "key_malformed", "a secret key has 32 bytes and is a number from 1 to order-1"
-            )
-        public = PublicKey(coincurve.PrivateKey(secret).public_key.format())
-        return KeyPair(secret, public, address_of(public))
+        if len(secret) == 32:
+            with suppress(ValueError):  # The library checks the range, in constant time.
+                public = PublicKey(coincurve.PublicKey.from_valid_secret(secret).format())
+                return KeyPair(secret, public, address_of(public))
+        raise Invalid(
+            "key_malformed", "a secret key has 32 bytes and is a number from 1 to order-1"
+        )
 
     def sign_digest(self, digest: Hash) -> Signature:
         """Sign a digest from `signing_digest`. The signature is deterministic (RFC 6979)."""

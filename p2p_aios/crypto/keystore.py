@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios import aliases
-from p2p_aios.crypto.keys import ORDER, KeyPair
+from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.pkcs8 import decode_pem, decrypt_pem, encode_pem, encrypt_pem, malformed
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid, Unavailable
@@ -45,7 +45,7 @@ class Keystore:
 
 def generate_key() -> KeyPair:
     """A new key from the random numbers of the operating system."""
-    return KeyPair.from_secret((secrets.randbelow(ORDER - 1) + 1).to_bytes(32, "big"))
+    return KeyPair.from_secret(secrets.token_bytes(32))  # One in 2^128 is out of range.
 
 
 def save_keystore(path: Path, key: KeyPair, passphrase: str | None) -> None:

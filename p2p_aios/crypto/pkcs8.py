@@ -1,8 +1,10 @@
 """secp256k1 secret keys in PKCS#8 PEM format, with or without a passphrase.
 
 With a passphrase, the file is an EncryptedPrivateKeyInfo (RFC 5958 §3, with PBES2 of RFC 8018:
-PBKDF2-HMAC-SHA256 and AES-256-CBC). OpenSSL can read it, too. Without a passphrase, the package
-`ecdsa` reads and writes the file.
+PBKDF2-HMAC-SHA256 and AES-256-CBC). OpenSSL can read it, too.
+
+The package `ecdsa` gives only the encoding (DER) and the names of curves. Its keys are not used,
+because they calculate with the secret in Python's integers, whose time depends on their value.
 
 This module writes encrypted files itself, because `cryptography` uses only 2,048 rounds of PBKDF2.
 That is two hundred times too few for a file that protects money. `cryptography` reads the files.
@@ -16,9 +18,10 @@ import secrets
 import unicodedata
 from typing import TYPE_CHECKING, Final
 
-import ecdsa
+import coincurve
 from ecdsa import der
-from ecdsa.curves import UnknownCurveError
+from ecdsa.curves import Curve, Ed448, Ed25519, SECP256k1, UnknownCurveError
+from ecdsa.util import oid_ecDH, oid_ecMQV, oid_ecPublicKey
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.pem import find_labels, read_pem, write_pem
@@ -50,6 +53,7 @@ _OID_PBES2: Final = (1, 2, 840, 113549, 1, 5, 13)
 _OID_PBKDF2: Final = (1, 2, 840, 113549, 1, 5, 12)
 _OID_HMAC_SHA256: Final = (1, 2, 840, 113549, 2, 9)
 _OID_AES_256_CBC: Final = (2, 16, 840, 1, 101, 3, 4, 1, 42)
+_EDWARDS_CURVES: Final = {curve.oid: curve.name for curve in (Ed25519, Ed448)}
 _DER_NULL: Final = b"\x05\x00"
 _PUBLIC_HEAD: Final = b"\xa1\x44\x03\x42\x00"
 """Bytes before the uncompressed public key at the end of an ECPrivateKey (RFC 5915)."""
@@ -57,24 +61,21 @@ _PUBLIC_HEAD: Final = b"\xa1\x44\x03\x42\x00"
 
 def encode_pem(key: KeyPair) -> bytes:
     """The key in PKCS#8 format, without encryption."""
-    signer = ecdsa.SigningKey.from_string(key.secret, ecdsa.SECP256k1)
-    return bytes(signer.to_pem(format="pkcs8"))
+    return bytes(der.topem(_private_key_info(key, version=1), PLAIN))
 
 
 def decode_pem(pem: bytes) -> KeyPair:
     """Inverse of `encode_pem`. Raises Invalid: `keystore_malformed`, `curve_wrong`."""
     inside = _inside(pem, PLAIN)
-    signer = _parse_plain(inside)
-    if signer is None:
+    key = _parse_plain(inside)
+    if key is None:
         raise malformed(_DAMAGED)
-    if isinstance(signer, str):
-        raise _wrong_curve(signer)
-    if signer.curve.name != ecdsa.SECP256k1.name:
-        raise _wrong_curve(signer.curve.name)
+    if isinstance(key, str):
+        raise _wrong_curve(key)
     _, found, public = inside.rpartition(_PUBLIC_HEAD)
-    if found and public != signer.verifying_key.to_string("uncompressed"):
+    if found and public != _uncompress(key):
         raise malformed("its secret key and its public key do not belong together")
-    return KeyPair.from_secret(signer.to_string())
+    return key
 
 
 def encrypt_pem(key: KeyPair, passphrase: str) -> bytes:
@@ -139,14 +140,48 @@ def _inside(pem: bytes, label: str) -> bytes:
         raise malformed(str(fault)) from None
 
 
-def _parse_plain(inside: bytes) -> "ecdsa.SigningKey | str | None":
-    """The key, or UNKNOWN_CURVE, or None if the key is damaged."""
+def _parse_plain(inside: bytes) -> KeyPair | str | None:
+    """The key, or the name of another curve, or None if the key is damaged."""
     try:
-        return ecdsa.SigningKey.from_der(inside)
+        curve, secret = _read_secret(inside)
+        return KeyPair.from_secret(secret.rjust(32, b"\0")) if curve == SECP256k1.name else curve
     except UnknownCurveError:
         return UNKNOWN_CURVE
     except Exception:  # noqa: BLE001 - any exception may contain the secret key
         return None
+
+
+def _read_secret(inside: bytes) -> tuple[str, bytes]:
+    """The name of the curve, and the secret. It also reads a bare ECPrivateKey (RFC 5915)."""
+    version, fields = _read_versioned(inside)
+    curve = None
+    if der.is_sequence(fields) and version in (0, 1):
+        algorithm, fields = der.remove_sequence(fields)
+        kind, parameters = der.remove_object(algorithm)
+        if kind in _EDWARDS_CURVES:
+            return _EDWARDS_CURVES[kind], b""
+        if kind not in (oid_ecPublicKey, oid_ecDH, oid_ecMQV):
+            raise ValueError("the key is not for a curve")
+        curve = Curve.from_der(parameters)
+        version, fields = _read_versioned(der.remove_octet_string(fields)[0])
+    if version != 1:
+        raise ValueError("the version is unknown")
+    secret, fields = der.remove_octet_string(fields)
+    if curve is None:
+        tag, parameters, _ = der.remove_constructed(fields)
+        if tag != 0:
+            raise ValueError("the curve is missing")
+        curve = Curve.from_der(parameters)
+    return curve.name, secret
+
+
+def _read_versioned(encoded: bytes) -> tuple[int, bytes]:
+    """The integer with which a sequence begins, and its other fields."""
+    fields, rest = der.remove_sequence(encoded)
+    if rest:
+        raise ValueError("further bytes follow")
+    version, fields = der.remove_integer(fields)
+    return version, fields
 
 
 def _parse_encrypted(envelope: bytes, passphrase: bytes) -> "PrivateKeyTypes | str | None":
@@ -173,13 +208,17 @@ def _spellings(passphrase: str) -> tuple[bytes, ...]:
     return tuple(dict.fromkeys(form.encode("utf-8", "surrogateescape") for form in each))
 
 
-def _private_key_info(key: KeyPair) -> bytes:
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+def _private_key_info(key: KeyPair, version: int = 0) -> bytes:
+    """Plain files have version 1. Encrypted ones need 0, or `cryptography` cannot read them."""
+    secret = der.encode_octet_string(key.secret)
+    private = der.encode_sequence(der.encode_integer(1), secret, _PUBLIC_HEAD + _uncompress(key))
+    algorithm = der.encode_sequence(der.encode_oid(*oid_ecPublicKey), SECP256k1.to_der())
+    fields = der.encode_integer(version), algorithm, der.encode_octet_string(private)
+    return bytes(der.encode_sequence(*fields))
 
-    # Not with `ecdsa`: it writes PKCS#8 version 1, which `cryptography` cannot read.
-    private = ec.derive_private_key(int.from_bytes(key.secret, "big"), ec.SECP256K1())
-    return private.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+
+def _uncompress(key: KeyPair) -> bytes:
+    return coincurve.PublicKey(key.public_key).format(compressed=False)
 
 
 def _algorithm(salt: bytes, start: bytes) -> bytes:

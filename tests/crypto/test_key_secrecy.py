@@ -4,7 +4,7 @@ import base64
 from collections.abc import Iterator
 
 import pytest
-from ecdsa import der
+from ecdsa import SigningKey, der
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -94,7 +94,7 @@ def test_no_damage_tells_the_key(pem: bytes, data: st.DataObject) -> None:
 def test_the_search_for_leaks_finds_them() -> None:
     """What the libraries said of a key that stands twice in its file."""
     with pytest.raises(der.UnexpectedDER) as caught:
-        pkcs8.ecdsa.SigningKey.from_der(INSIDE + INSIDE)
+        SigningKey.from_der(INSIDE + INSIDE)
     assert leak_in(str(caught.value), SPELLINGS)
     for told in (str(int.from_bytes(KEY.secret, "big")), f"{KEY.secret!r}", PLAIN.decode()):
         assert leak_in(f"bad: {told}", SPELLINGS)

@@ -14,14 +14,15 @@ with a new key, then HKDF-SHA256.
 
 import hashlib
 import hmac
+import secrets
 from typing import Final
 
-import coincurve
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from p2p_aios.crypto.ecdh import shared_point
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.units import Hash, PublicKey
@@ -111,20 +112,19 @@ def wrap(key: bytes, reader: PublicKey, purpose: bytes = _GRANT) -> bytes:
 
     It opens only for the same purpose. Raises Invalid(`key_malformed`).
     """
-    once = coincurve.PrivateKey()
-    public: bytes = once.public_key.format()
+    once = KeyPair.from_secret(secrets.token_bytes(32))
     try:
-        secret = _shared(once.secret, reader, purpose + public + reader)
+        secret = _stretch(shared_point(once, reader), purpose + once.public_key + reader)
     except ValueError:
         raise Invalid("key_malformed", "this is not the public key of an account") from None
-    return public + encrypt(secret, key)
+    return once.public_key + encrypt(secret, key)
 
 
 def unwrap(wrapped: bytes, reader: KeyPair, purpose: bytes = _GRANT) -> bytes:
     """Raises Invalid(`object_locked`) if it was made for another account, or is damaged."""
     public = PublicKey(wrapped[:33])
     try:
-        secret = _shared(reader.secret, public, purpose + public + reader.public_key)
+        secret = _stretch(shared_point(reader, public), purpose + public + reader.public_key)
     except ValueError:
         raise Invalid("object_locked", "the grant is damaged") from None
     return decrypt(secret, wrapped[33:])
@@ -134,11 +134,6 @@ def _locked() -> Invalid:
     return Invalid(
         "object_locked", "this key does not open the object: it belongs to somebody else"
     )
-
-
-def _shared(secret: bytes, other: PublicKey, about: bytes) -> bytes:
-    point = coincurve.PublicKey(other).multiply(secret).format()
-    return _stretch(point, about)
 
 
 def _stretch(secret: bytes, purpose: bytes) -> bytes:

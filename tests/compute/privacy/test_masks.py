@@ -10,7 +10,8 @@ from scipy.stats import chisquare
 
 from compute.privacy.discrete import discrete_normals
 from compute.privacy.masks import CHUNK_WORDS, GroupMember, unmask_sum
-from p2p_aios.crypto.shamir import join_secrets, split_secret, to_element
+from compute.privacy.seed_shares import split_secret, to_element
+from p2p_aios.crypto.shamir import join_secrets
 from p2p_aios.types.masking import MaskedMember, RoundKeys
 
 CONTEXT = b"task and round"
