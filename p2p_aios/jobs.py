@@ -30,8 +30,19 @@ from p2p_aios.frames.ordering import JobPrice
 from p2p_aios.frames.tables import list_files
 from p2p_aios.frames.trainings import JobModel, run_training
 from p2p_aios.frames.wishes import read_wishes, wrong_wish
+from p2p_aios.tables.options import TableOptions
 
-__all__ = ["JobModel", "JobPrice", "UnfinishedJob", "chat", "embed", "predict", "rerank", "train"]
+__all__ = [
+    "JobModel",
+    "JobPrice",
+    "TableOptions",
+    "UnfinishedJob",
+    "chat",
+    "embed",
+    "predict",
+    "rerank",
+    "train",
+]
 
 
 def embed(rows: Any, *, model: Any, text: Any = None, keep: Any = None, **options: Any) -> Any:

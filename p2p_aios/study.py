@@ -13,7 +13,8 @@ No table is copied. But without an ε, the sites and a researcher who chooses th
 single values: see docs/concepts/threat-model.md.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -25,13 +26,15 @@ import trio
 from compute.export.api import TrainedModel
 from compute.sdk import studies
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
+from compute.studies.registry import find_kind
 from compute.studies.result import Figure, StudyResult
 from compute.studies.rows import spell_level
 from compute.studies.rules import DisclosureRules
 from compute.verify.study import StudyVerification, read_study_key, verify_study
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.frames.access import GivenPath, open_access
+from p2p_aios.frames.advice import READING, name_keywords
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.checkpoint import read_checkpoint
@@ -156,7 +159,8 @@ def train(tables: Any = None, *, label: str | None = None, **options: Any) -> Jo
 
     given = {f.name: options.pop(f.name) for f in fields(StudyWishes) if f.name in options}
     reading = given.get("reading", DEFAULT_OPTIONS)
-    kind, options = studies.choose_kind("train", {"label": label, **options}, reading)
+    with _advising("train", tables):
+        kind, options = studies.choose_kind("train", {"label": label, **options}, reading)
     result = _run(kind, tables, options | given)
     for text in result.warnings:
         warn(text, stacklevel=2)
@@ -211,6 +215,24 @@ def verify(
 
 
 def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
+    with _advising(kind, tables):
+        return _conduct(kind, tables, options)
+
+
+@contextmanager
+def _advising(kind: str, tables: Any) -> Iterator[None]:
+    """Word errors for Python. Those of real sites name flags that their owners have to give."""
+    try:
+        yield
+    except AiosError as fault:
+        if tables is not None:
+            names = [*find_kind(kind).command_options, *(own.name for own in fields(StudyWishes))]
+            fault.message = name_keywords(fault.message, READING | {name: name for name in names})
+            fault.args = (fault.message,)
+        raise
+
+
+def _conduct(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
     try:
         import pandas as pd
     except ImportError:
@@ -246,7 +268,7 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
     title, id = saved.report.title, saved.id.hex()
     ignored = _ignored_categories(tables or (), order, result.facts.get("references"))
     for text in ignored:
-        warn(text, stacklevel=3)
+        warn(text, stacklevel=4)
     return StudyFrames(
         title, frames, result.facts, [*result.warnings, *ignored], id, folder, result
     )

@@ -11,6 +11,7 @@ from compute.fitting.api import FitOptions
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import flush_path, sync_folder
+from p2p_aios.tables.options import AS_TEXT_ADVICE
 from p2p_aios.types.node_jobs import MODEL, MODEL_ARCHIVE, JsonValue
 
 _PRICE_ADVICE: Final = re.compile(r"(; |, so )(?:(?!, so )[^;])*--price[^;]*")
@@ -46,6 +47,7 @@ def name_options(sentence: str) -> str:
         name = flag[1].replace("-", "_")
         return f"`{_PARAMETERS[name]}`" if name in _PARAMETERS else flag[0]
 
+    sentence = AS_TEXT_ADVICE.sub(r"\g<lead> the option `text` of `aios job run`", sentence)
     sentence = _PRICE_ADVICE.sub("; only `aios job run` can choose a price", sentence)
     sentence = sentence.replace("raise it to go on", "order a new job with a higher one")
     sentence = re.sub(r"(?:here )?(with|use) --local\b", r"\1 `aios job run --local`", sentence)

@@ -12,6 +12,7 @@ from compute.sdk.trainings import FitOptions
 from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.frames.access import GivenPath
+from p2p_aios.frames.advice import READING, name_keywords
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import Amount, parse_amount
 
@@ -98,22 +99,17 @@ class JobWishes:
 
 _PLAIN: Final = (
     *(own.name for kind in (JobWishes, FitOptions) for own in fields(kind)),
-    *("keep", "positive", "threshold", "out"),
+    *("keep", "positive", "threshold", "columns", "out"),
 )
 _ARGUMENTS: Final = {
-    **{own.name: f"reading=TableOptions({own.name}=…)" for own in fields(TableOptions)},
+    **READING,
     **{name: name for name in _PLAIN},
     **{name: f"{name}=True" for name in ("local", "quote", "overwrite", "confidential", "twice")},
     "worker": "workers",
     "no_dispute": "dispute=False",
-    "no_header": "reading=TableOptions(header=False)",
-    "no_quotes": "reading=TableOptions(quotes=False)",
-    "month_first": "reading=TableOptions(day_first=False)",
     "force": "overwrite=True",
     "rpc": "node",
 }
-_FLAG: Final = re.compile(r"`[^`]*`|(?<!\w)'[^']*'|(?<![^\s(])--([a-z]+(?:-[a-z]+)*)")
-"""Commands and quoted names match too, so that nothing inside them does."""
 
 
 def read_wishes(options: Mapping[str, Any], others: Collection[str] = ()) -> JobWishes:
@@ -137,14 +133,9 @@ def name_columns(named: Any) -> tuple[str, ...]:
 
 def reword(message: str) -> str:
     """Put arguments of Python in place of the flags that a message names."""
-
-    def respell(flag: re.Match[str]) -> str:
-        argument = _ARGUMENTS.get((flag[1] or "").replace("-", "_"))
-        return f"`{argument}`" if argument else flag[0]
-
     message = re.sub(r"\b([Rr]epeat the|same) command\b", r"\1 call", message)
     message = message.replace(" or name another output", "")
-    return _FLAG.sub(respell, message.replace("`aios job cancel`", "`cancel=True`"))
+    return name_keywords(message.replace("`aios job cancel`", "`cancel=True`"), _ARGUMENTS)
 
 
 def wrong_wish(why: str) -> Invalid:

@@ -1,6 +1,7 @@
 """What a user can say about a file. Whatever is left open, the reader finds out or refuses."""
 
 import codecs
+import re
 from dataclasses import dataclass
 from typing import Annotated, Final
 
@@ -65,3 +66,9 @@ def _wrong(why: str) -> Invalid:
 
 
 DEFAULT_OPTIONS: Final = TableOptions()
+AS_TEXT_ADVICE: Final = re.compile(
+    r"\b(?P<lead>say|(?:apart|as text,|keep the column|name it|name the column) with) --text"
+    r"(?: (?P<column>(?:'[^']*'|\"'\"|[\w@%+=:./-])+(?<![:.])))?"
+)
+"""Finds the advice to give `TableOptions.text`, for callers who have no flags. Elsewhere, `--text`
+names the column that a model reads."""

@@ -86,8 +86,9 @@ class FitFlags:
         texts = reading.texts_besides(label or "")
         if self.base and len(texts) > 1:
             raise typer.BadParameter("a --base reads one column; name it with --text")
+        reads_words = self.model not in ("trees", "linear")  # For these, it only keeps codes apart.
         parsed = {
-            "text": texts[0] if len(texts) == 1 else None,
+            "text": texts[0] if len(texts) == 1 and reads_words else None,
             "ignore": tuple(self.ignore or ()),
             "hidden": parse_widths(self.hidden),
         }
