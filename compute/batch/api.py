@@ -1,6 +1,7 @@
 """The front door for the files and the model of a batch, and for writing a task."""
 
 from compute.batch.blocks import InputRow, Questions, RowBlock, RowError, encode_row, gather_rows
+from compute.batch.broken_texts import find_broken_texts, mark_broken_texts
 from compute.batch.calculating import choose_model
 from compute.batch.column_rows import ColumnRows
 from compute.batch.columns import (
@@ -36,7 +37,7 @@ from compute.batch.legacy import ChosenModel, name_sealed_input
 from compute.batch.openai_files import ENDPOINTS, check_requests, compare_downloads, split_output
 from compute.batch.parts import EvenResults, RowResult
 from compute.batch.progress import counting_passes, following_passes, named_pass, tell_share
-from compute.batch.reading import BROKEN_LINE, OpenedTable, TableInput
+from compute.batch.reading import BROKEN_LINE, BROKEN_TEXT, OpenedTable, TableInput
 from compute.batch.record import (
     RECORD_SUFFIX,
     JobRecord,

@@ -25,11 +25,12 @@ from compute.batch.blocks import (
     gather_rows,
     other_places,
 )
+from compute.batch.broken_texts import BROKEN_TEXTS, find_broken_texts
 from compute.batch.column_rows import ColumnRows, copy_cells
 from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
 from compute.batch.shard_files import has_shards
-from compute.batch.shards import list_row_folders, open_cells
+from compute.batch.shards import list_row_folders, open_cells, require_columns
 from compute.batch.table_parts import BROKEN
 from compute.exact.pixels import Pixels
 from compute.export.image_rows import FILE_COLUMN, ImageReader, ImageUse, find_paths, named_images
@@ -55,6 +56,9 @@ BROKEN_LINE: Final = RowError(
     "the line is no row of this table; CSV needs a value for each column, in quotes if it holds "
     "the separator, and JSON Lines needs one object",
 )
+BROKEN_TEXT: Final = RowError(
+    "text_malformed", "a text of this row is no Unicode, as when a cut leaves half an emoji"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,11 +80,16 @@ class OpenedTable:
         """
         coded = set(names) - set(self.kept) if is_coded else ()
         names = [*names, *self.kept]
+        require_columns(self.cells, names)
         self.notes.extend(note for name, note in scanned.doubts.items() if name in names)
         step = min(rows_max, 1 + CELLS_AT_ONCE // (len(names) + 16))
         for part in scanned.source.read():
             for start in range(0, len(part), step):
-                yield scanned.convert(part.slice(start, step), [*names, BROKEN], coded)
+                rows = part.slice(start, step)
+                typed = scanned.convert(rows, [*names, BROKEN], coded)
+                if BROKEN_TEXTS in rows.column_names:
+                    typed = typed.append_column(BROKEN_TEXTS, [find_broken_texts(rows, names)])
+                yield typed
 
     def scan(self, must_be_clear: Callable[[str], bool], codes: Sequence[str]) -> ScannedTable:
         """Find the types of its columns, with the arguments of `ScannedTable`."""
@@ -105,8 +114,7 @@ class OpenedTable:
             records = enumerate(sent.to_pylist())
             return self.block_of_rows(part, (errors.get(n) or encode_row(it) for n, it in records))
         large = dict.fromkeys(np.flatnonzero(rows.sizes > ROW_BYTES_MAX).tolist(), TOO_LARGE)
-        broken = dict.fromkeys(np.flatnonzero(part[BROKEN].to_numpy()).tolist(), BROKEN_LINE)
-        if errors := {**large, **errors, **broken}:
+        if errors := {**large, **errors, **_find_broken(part)}:
             rows = ColumnRows(rows.table.take(other_places(len(part), errors)))
         return RowBlock(rows, errors, _kept_columns(part, self.kept))
 
@@ -215,7 +223,8 @@ def _telling(paths: Sequence[str]) -> Iterator[str]:
 
 
 def _list_columns(cells: UntypedTable) -> Iterator[str]:
-    return (name for part in cells.read() for name in part.column_names if name != BROKEN)
+    marks = (BROKEN, BROKEN_TEXTS)
+    return (name for part in cells.read() for name in part.column_names if name not in marks)
 
 
 def _find_columns(header: pa.Table, *names: str) -> list[str]:
@@ -230,8 +239,18 @@ def _gather(part: pa.Table, asked: _Asked, kept: list[str], rows_max: int) -> Qu
 
 
 def _mark_broken(part: pa.Table, asked: _Asked) -> _Asked:
-    for is_broken, question in zip(part[BROKEN].to_pylist(), asked, strict=True):
-        yield BROKEN_LINE if is_broken else question
+    errors = _find_broken(part)
+    for row, question in zip(range(len(part)), asked, strict=True):
+        yield errors.get(row, question)
+
+
+def _find_broken(part: pa.Table) -> dict[int, RowError]:
+    """The errors of a slice's rows that could not be read."""
+    errors: dict[int, RowError] = {}
+    for mark, error in (BROKEN_TEXTS, BROKEN_TEXT), (BROKEN, BROKEN_LINE):
+        if mark in part.column_names:
+            errors |= dict.fromkeys(np.flatnonzero(part[mark].to_numpy()).tolist(), error)
+    return errors
 
 
 def _kept_columns(part: pa.Table, names: list[str]) -> list[pa.Array]:

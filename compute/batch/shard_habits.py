@@ -5,7 +5,8 @@ comma becomes a point, 31.12.2024 becomes 2024-12-31, and values of several type
 in one CSV file. Shards that agree stay as they are.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -14,6 +15,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults, notations
 from p2p_aios.tables.columns import bare_values, trimmed
 from p2p_aios.tables.names import column_key, quoted
@@ -62,6 +64,8 @@ class ShardHabits:
         self._columns: dict[str, _SeenColumn] = {}
         self._commas: dict[str, NDArray[np.bool_]] = {}
         self._dates: dict[str, NDArray[np.int64]] = {}
+        self.faults: dict[str, Invalid] = {}
+        """Why these columns cannot be read. That concerns only a job that needs them."""
 
     def look(self, part: pa.Table, shards: ShardNumbers) -> None:
         """Note how each shard writes each column."""
@@ -82,12 +86,12 @@ class ShardHabits:
         """Decide what is rewritten, and return the options with which to read that.
 
         separators: of each shard with rows; empty unless it is CSV.
-        Raises Invalid(`data_file_ambiguous`).
         """
         for name, seen in self._columns.items():
             has_dates = np.bitwise_or.reduce(seen.signs) == _DATE and all(seen.dates.values())
             if has_dates and not frozenset.intersection(*seen.dates.values()):
-                self._dates[name] = self._choose_dates(name, seen.dates)
+                with self._noting_fault(name):
+                    self._dates[name] = self._choose_dates(name, seen.dates)
         options, used = self._options, set(separators.values())
         numeric = {name: seen.signs for name, seen in self._columns.items() if seen.surplus > 0}
         if len(used) < 2 and not any({_POINT, _COMMA} <= {*s & _PROOF} for s in numeric.values()):
@@ -103,7 +107,8 @@ class ShardHabits:
             marks = signs & _PROOF
             for shard in np.flatnonzero((signs & _OPEN > 0) & (marks == 0)).tolist():
                 hints = int(proofs[shard]), given, usual[separators[shard]]
-                marks[shard] = self._choose_mark(name, shard, separators[shard], hints)
+                with self._noting_fault(name):
+                    marks[shard] = self._choose_mark(name, shard, separators[shard], hints)
             # Beside 1,2,3 and without any point, 1,2 may be a list.
             if _COMMA in marks and (_POINT in marks or signs.max() < _DATE):
                 self._commas[name] = marks == _COMMA
@@ -114,7 +119,9 @@ class ShardHabits:
         for name, column in columns.items():
             if column.type != pa.string():
                 if name in self._columns and len(self._columns[name].types) > 1:
-                    columns[name] = cell_texts(column).cast(pa.string())
+                    columns[name] = pa.nulls(len(column))
+                    with self._noting_fault(name):
+                        columns[name] = cell_texts(column).cast(pa.string())
             elif name in self._dates:
                 columns[name] = _write_dates(self._bare(column), self._dates[name][shards])
             elif name in self._commas:
@@ -123,6 +130,13 @@ class ShardHabits:
                 points = plain_numbers(",", texts)
                 columns[name] = pc.if_else(is_other.fill_null(False), points, column)
         return pa.table(columns)
+
+    @contextmanager
+    def _noting_fault(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except Invalid as fault:
+            self.faults.setdefault(name, fault)
 
     def _try_dates(self, seen: _SeenColumn, cells: pa.ChunkedArray, shards: ShardNumbers) -> None:
         is_iso = cells.type != pa.string() or _read_dates(trimmed(cells), _ISO) is not None

@@ -5,7 +5,7 @@ later passes cost the same for thousands of shards as for one.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import repeat
@@ -17,17 +17,18 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from compute.batch.broken_texts import BROKEN_TEXTS
 from compute.batch.progress import named_pass, share_between, tell_share
 from compute.batch.shard_files import ARROW_ENDINGS, ShardFile, ShardList, has_shards, list_shards
 from compute.batch.shard_habits import ShardHabits, ShardNumbers
-from compute.batch.table_parts import BROKEN, open_marked
+from compute.batch.table_parts import BROKEN, mark_typed, open_marked
 from p2p_aios.errors import Invalid
 from p2p_aios.system.refusal import attempting
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables import faults
 from p2p_aios.tables.columns import clean_texts
 from p2p_aios.tables.formats import unpacked_name
-from p2p_aios.tables.layout import UNITS_NOTE, name_columns
+from p2p_aios.tables.layout import UNITS_NOTE
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import PANDAS_INDEX, TablePurpose, plain_column
@@ -38,6 +39,7 @@ from p2p_aios.tables.texts import cell_texts
 JOINED_BYTES: Final = 4 << 20
 JOINED_PARTS_MAX: Final = 256
 _UNNAMED: Final = re.compile(r"column_\d+")
+_MARKS: Final = (BROKEN, BROKEN_TEXTS)
 _JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
 
 
@@ -48,6 +50,8 @@ class ShardedTable(UntypedTable):
     title: str = ""
     shards: Sequence[tuple[ShardFile, int]] = ()
     """Each with the number of its rows."""
+    unreadable: Mapping[str, Invalid] = field(default_factory=dict)
+    """The columns that a shard lacks or leaves ambiguous, each with its error."""
 
     def locate(self, _row: int, column: str) -> str:
         return f"{self.title}, column {quoted(column)}"
@@ -71,7 +75,7 @@ class ShardedTable(UntypedTable):
 def open_cells(
     path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose
 ) -> Iterator[UntypedTable]:
-    """Open a table or shards. Raises Invalid(`shards_differ`), and as `open_marked`."""
+    """Open a table or shards. Raises as `open_marked`."""
     if not has_shards(path):
         with open_marked(path, options, notes, purpose) as table:
             yield table
@@ -80,6 +84,17 @@ def open_cells(
         with named_pass("checking the shards"):
             table = _JoinedShards(list_shards(path), options, purpose, file).join(notes)
         yield table
+
+
+def require_columns(cells: UntypedTable, names: Collection[str]) -> None:
+    """Check the columns that a job reads or keeps. The others may differ between shards.
+
+    Raises Invalid: `shards_differ`, `data_file_ambiguous`, `value_unfit`.
+    """
+    if isinstance(cells, ShardedTable):
+        for name in names:
+            if name in cells.unreadable:
+                raise cells.unreadable[name]
 
 
 def list_row_folders(cells: UntypedTable) -> Iterator[Path]:
@@ -115,28 +130,30 @@ class _ShardColumns:
             self.owners.setdefault(matched[-1], shard.name)
         return matched
 
-    def check(self) -> None:
-        """Refuse a shard that lacks a column. Raises Invalid(`shards_differ`).
+    def find_lacking(self) -> dict[str, Invalid]:
+        """Find the columns that a shard lacks, each with its error `shards_differ`.
 
         Spark leaves nulls out of JSON, so there a key may be absent if it has gaps elsewhere.
         """
+        errors: dict[str, Invalid] = {}
         for (names, is_json), shard in self.layouts.items():
             lacking = [
                 name
                 for name in self.owners
                 if name not in names
+                and name not in errors
                 and not PANDAS_INDEX.fullmatch(name)
                 and not (name in self.with_gaps and (is_json or _UNNAMED.fullmatch(name)))
             ]
-            if lacking:
-                other = self.owners[lacking[0]]
-                extra = listed([name for name in lacking if self.owners[name] == other])
-                own = listed([name for name in self.owners if name in names])
-                raise Invalid(
+            present = listed([name for name in self.owners if name in names]) if lacking else ""
+            for name in lacking:
+                errors[name] = Invalid(
                     "shards_differ",
-                    f"{other} has {extra}, but {shard} has only {own}: all shards need the same "
-                    "columns, and each a header unless you say --no-header",
+                    f"{self.owners[name]} has {quoted(name)}, but {shard} has only {present}: all "
+                    "shards need the columns that the job reads or keeps, and each a header "
+                    "unless you say --no-header",
                 )
+        return errors
 
 
 class _JoinedShards:
@@ -170,8 +187,8 @@ class _JoinedShards:
         self._store()
         if not self._columns.owners:
             raise faults.malformed(title, "all shards are empty")
-        self._columns.check()
         options = self._habits.settle(self._separators)
+        self._habits.faults |= self._columns.find_lacking()
         counted = list(zip(files, self._rows, strict=True))
         notes += self._shards.summarize(remarks, [file.name for file, rows in counted if not rows])
         return ShardedTable(
@@ -182,10 +199,13 @@ class _JoinedShards:
             names=tuple(self._columns.owners),
             title=title,
             shards=counted,
+            unreadable=self._habits.faults,
         )
 
     def _add_shard(self, number: int, path: Path, notes: list[str]) -> None:
         shard, filled, sound = self._shards.files[number], dict[str, int](), 0
+        if path.is_file() and not path.stat().st_size:  # In any format, as Hadoop leaves them.
+            return
         with self._open_shard(number, path, notes) as cells:
             for part in cells.read():
                 columns = self._name_cells(part, shard)
@@ -194,7 +214,8 @@ class _JoinedShards:
                 sound += len(part) - (pc.sum(part[BROKEN]).as_py() or 0)
                 if len(part):
                     self._separators[number] = cells.options.separator
-                    self._add_part(number, pa.table({BROKEN: part[BROKEN], **columns}))
+                    marks = {name: part[name] for name in _MARKS if name in part.column_names}
+                    self._add_part(number, pa.table(marks | columns))
         if self._rows[number] and not sound:
             raise faults.malformed(path, "none of its lines is a row of a table")
         self._columns.with_gaps |= {name for name, count in filled.items() if count < sound}
@@ -221,7 +242,7 @@ class _JoinedShards:
             yield cells
 
     def _name_cells(self, part: pa.Table, shard: ShardFile) -> dict[str, pa.ChunkedArray]:
-        names = [name for name in part.column_names if name != BROKEN]
+        names = [name for name in part.column_names if name not in _MARKS]
         columns = {name: plain_column(part[name], False, self._options) for name in names}
         for key, value in shard.partition.items() if names or len(part) else ():
             if column_key(key) not in map(column_key, names):
@@ -265,7 +286,8 @@ class _JoinedShards:
             part = pa.ipc.open_stream(self._file.read(size)).read_all()
             part, own = self._habits.rewrite(part, _number_rows(runs)), set(part.column_names)
             gaps = pa.nulls(len(part))
-            yield pa.table({name: part[name] if name in own else gaps for name in names})
+            columns = {name: part[name] if name in own else gaps for name in names}
+            yield pa.table(columns | {name: part[name] for name in _MARKS if name in own})
 
 
 def _number_rows(runs: Sequence[tuple[int, int]]) -> ShardNumbers:
@@ -280,10 +302,11 @@ def _read_arrow(path: Path, options: TableOptions) -> Iterator[pa.Table]:
                 reader = pa.ipc.open_file(file)
                 batches = map(reader.get_batch, range(reader.num_record_batches))
             else:
-                batches = reader = pa.ipc.open_stream(file)
-            names = name_columns(path, reader.schema.names, options.names)
+                batches = pa.ipc.open_stream(file)
             for batch in batches:
-                batch.validate(full=True)
-                yield pa.table([*batch.columns, np.zeros(len(batch), np.bool_)], [*names, BROKEN])
+                yield mark_typed(path, options, pa.Table.from_batches([batch]))
+        except pa.ArrowNotImplementedError:
+            why = "it has a type that Arrow lacks, such as Int128 of Polars: save it as Parquet"
+            raise faults.malformed(path, why) from None
         except (pa.ArrowException, OSError, UnicodeError):
             raise faults.malformed(path, "it is no Arrow file, or it is damaged") from None

@@ -12,6 +12,7 @@ from typing import Final
 import numpy as np
 import pyarrow as pa
 
+from compute.batch.broken_texts import mark_broken_texts
 from compute.batch.progress import tell_share
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.codebooks import merge_unknown
@@ -92,7 +93,8 @@ def open_marked(
         elif form == "jsonl":
             yield table(partial(_mend_json, open_json(file, options, notes), options, keeps_apart))
         elif form == "parquet":
-            yield table(partial(_read_parquet, file))
+            read = partial(_read_parquet, path, file, options)
+            yield UntypedTable(path, read, replace(options, separator=""), keeps_apart=keeps_apart)
         else:
             # A batch of 0.13.0 goes on and verifies only if its file gives the same rows.
             cells = load_cells(
@@ -158,10 +160,15 @@ def _mend_json(
         tell_share(end / max(1, records.end))
 
 
-def _read_parquet(file: PlainFile) -> _MarkedParts:
+def mark_typed(path: Path, options: TableOptions, part: pa.Table) -> pa.Table:
+    """Name and validate a part of Parquet or Arrow. Raises ArrowInvalid if it is damaged."""
+    return mark_broken_texts(next(_typed_rows(path, options, iter([(part, [])]))))
+
+
+def _read_parquet(path: Path, file: PlainFile, options: TableOptions) -> Iterator[pa.Table]:
     parquet, done = ParquetParts(file), 0
-    for part in parquet.stream():
-        yield part, []
+    for part in parquet.stream(partial(mark_typed, path, options)):
+        yield part
         done += len(part)
         tell_share(done / max(1, parquet.rows))
 

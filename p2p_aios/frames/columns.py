@@ -5,8 +5,15 @@ from contextlib import suppress
 from pathlib import Path
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 
-from compute.batch.api import ReadingOptions, RowTask
+from compute.batch.api import (
+    BROKEN_TEXT,
+    ReadingOptions,
+    RowTask,
+    find_broken_texts,
+    mark_broken_texts,
+)
 from compute.export.image_rows import LOOKED_AT_MAX, ImageUse, find_paths
 from compute.features.api import TableColumns
 from compute.features.document import FeaturesDocument
@@ -14,7 +21,7 @@ from compute.images.folders import find_file
 from p2p_aios.errors import Invalid
 from p2p_aios.frames.copies import ModelRows
 from p2p_aios.frames.tables import GivenTable, as_cells, as_column, has_strings
-from p2p_aios.tables.names import column_key, listed
+from p2p_aios.tables.names import column_key, listed, quoted
 
 
 def find_places(table: GivenTable, names: Sequence[str]) -> list[int]:
@@ -40,6 +47,48 @@ def read_columns(table: GivenTable, places: Sequence[int], names: Sequence[str])
             yield pa.table([as_column(block[place]) for place in places], names)
 
     return ModelRows(blocks, names)
+
+
+def read_examples(table: GivenTable, ignored: Sequence[str]) -> ModelRows:
+    """Read all columns, for a training. An ignored one that no file can hold stays empty.
+
+    Its blocks raise Invalid(`rows_unfit`) for a broken text.
+    """
+    places = find_places(table, table.names)
+    ignored_keys = {*map(column_key, ignored)}
+
+    def blocks() -> Iterator[pa.Table]:
+        first_row = 0
+        for block in table.blocks():
+            columns = []
+            for place, name in zip(places, table.names, strict=True):
+                column = as_column(block[place])
+                if column_key(name) not in ignored_keys:
+                    _check_texts(column, name, first_row)
+                elif not _fits_parquet(column):
+                    column = pa.nulls(len(column))
+                columns.append(column)
+            first_row += len(columns[0])
+            yield pa.table(columns, table.names)
+
+    return ModelRows(blocks, table.names)
+
+
+def _check_texts(column: pa.ChunkedArray, name: str, first_row: int) -> None:
+    if has_strings(column.type):
+        is_broken = find_broken_texts(mark_broken_texts(pa.table({name: column})), [name])
+        if is_broken.any():
+            place = f"row {first_row + int(is_broken.argmax()) + 1}, column {quoted(name)}"
+            raise Invalid("rows_unfit", f"{place}: {BROKEN_TEXT.message}")
+
+
+def _fits_parquet(column: pa.ChunkedArray) -> bool:
+    try:
+        column.validate(full=True)
+        pq.write_table(pa.table({"cells": column[:0]}), pa.BufferOutputStream())
+    except pa.ArrowException:
+        return False
+    return True
 
 
 def read_inputs(table: GivenTable, task: RowTask, options: ReadingOptions) -> ModelRows:
@@ -99,7 +148,9 @@ def read_pairs(
 def _read_images(table: GivenTable, image: ImageUse, named: str) -> ModelRows:
     """Paths become absolute, because the copy lies in another folder."""
     if not named:
-        first = [as_column(cells)[:LOOKED_AT_MAX] for cells in next(iter(table.blocks()))]
+        first = [
+            as_column(cells, "replace")[:LOOKED_AT_MAX] for cells in next(iter(table.blocks()))
+        ]
         named = find_paths(image, pa.table(first, table.names))
     place, here = find_text(table, named), Path.cwd()
 

@@ -6,11 +6,13 @@ None of these libraries but Arrow is imported here: whoever has such a table has
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import IO, Any, Final
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from compute.export.api import as_table
 from p2p_aios.errors import Invalid
@@ -69,21 +71,28 @@ def open_table(
         return _open_columns([*names], [[row.get(name) for row in rows] for name in names])
     if isinstance(rows, list | tuple | pa.Array | pa.ChunkedArray) or getattr(rows, "ndim", 0) == 1:
         return _open_columns([column], [rows])
-    table = as_table(rows)
+    try:
+        table = as_table(rows)
+    except Invalid as fault:
+        if isinstance(rows, Mapping) and isinstance(fault.__cause__, UnicodeError):
+            return _open_mapping(rows)
+        raise
     return _open_columns(table.column_names, table.columns)
 
 
-def as_column(cells: Any) -> pa.ChunkedArray:
-    """Convert a column of a block. Periods and other objects become text, as they are printed."""
+def as_column(cells: Any, errors: str = "surrogatepass") -> pa.ChunkedArray:
+    """Convert a column of a block. Periods and other objects become text, as they are printed.
+
+    errors: for half a surrogate pair, as `str.encode` takes it. By default its bytes stay in the
+    text, and the reader of a batch gives that row an error.
+    """
     if _is_of(cells, "polars", "Series"):
-        cells = cells.to_list() if cells.dtype == sys.modules["polars"].Object else cells.to_arrow()
+        cells = _from_polars(cells)
     is_arrow = isinstance(cells, pa.Array | pa.ChunkedArray)
     try:
         column = (pa.table if is_arrow else as_table)({"cells": cells})[0]
-    except Invalid as fault:
-        if not isinstance(fault.__cause__, UnicodeError):
-            return as_column([None if cell is None else str(cell) for cell in as_cells(cells)])
-        raise Invalid("rows_unfit", "a text is no Unicode: it has half a surrogate pair") from None
+    except Invalid:
+        return _print_cells(cells, errors)
     if isinstance(_value_type(column.type), pa.BaseExtensionType):
         texts = pa.array([*map(str, cells)], pa.string(), mask=column.is_null().to_numpy())
         return pa.chunked_array([texts])
@@ -106,6 +115,21 @@ def as_cells(cells: Any) -> list[Any]:
 def has_strings(kind: pa.DataType) -> bool:
     """Tell whether a type of `as_column` is one of texts, in whatever layout."""
     return _value_type(kind) in (pa.string(), pa.large_string())
+
+
+def _from_polars(cells: Any) -> Any:
+    """Arrow has no type for Python's objects, nor for integers of 128 bits."""
+    if cells.dtype != sys.modules["polars"].Object:
+        with suppress(pa.ArrowException):
+            return cells.to_arrow()
+    return cells.to_list()
+
+
+def _print_cells(cells: Any, errors: str) -> pa.ChunkedArray:
+    texts = [None if cell is None else str(cell).encode(errors=errors) for cell in as_cells(cells)]
+    return pa.chunked_array([pa.array(texts, pa.binary())]).cast(
+        options=pc.CastOptions(pa.string(), allow_invalid_utf8=True)
+    )
 
 
 def _value_type(kind: pa.DataType) -> pa.DataType:
@@ -144,12 +168,18 @@ def _open_polars(frame: Any) -> GivenTable:
     return GivenTable(frame.columns, lambda: [frame.get_columns()], answer)
 
 
+def _open_mapping(columns: Mapping[Any, Any]) -> GivenTable:
+    """Open a dict of columns of which one has a broken text. Raises Invalid(`rows_unfit`)."""
+    whole = as_table({name: as_column(cells, "replace") for name, cells in columns.items()})
+    return _open_columns(whole.column_names, [*columns.values()])
+
+
 def _open_columns(labels: list[Any], columns: list[Any]) -> GivenTable:
     def answer(take: NextRows, kept: list[int]) -> pa.Table:
         results = take(len(columns[0]))
         for place in reversed(kept):
             cells = columns[place]
-            cells = cells if isinstance(cells, pa.ChunkedArray) else as_column(cells)
+            cells = cells if isinstance(cells, pa.ChunkedArray) else as_column(cells, "replace")
             results = results.add_column(0, str(labels[place]), cells)
         return results
 

@@ -24,7 +24,7 @@ from compute.sdk.trainings import (
 from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.frames.access import GivenPath
-from p2p_aios.frames.columns import find_places, read_columns
+from p2p_aios.frames.columns import read_examples
 from p2p_aios.frames.copies import ModelRows
 from p2p_aios.frames.folders import DAY_S, KEPT_S_MAX, ORDERED, hold_folder, name_folder
 from p2p_aios.frames.ordering import JobPrice, PythonCall, advise_going_on, in_aios, open_call
@@ -138,7 +138,7 @@ def _open_source(
         own = hash_source(Path(files[0])) if os.path.isfile(files[0]) else os.fsencode(files[0])
         return name_folder(*job, own), files[0], None
     table = call.open_table(rows)
-    copied = read_columns(table, find_places(table, table.names), table.names)
+    copied = read_examples(table, fit.ignore)
     # A model depends on the order of its rows. Ray has none, so that of the first call holds.
     identity = copied.identity
     order = identity.unordered if table.is_dataset else identity.ordered

@@ -1,6 +1,6 @@
 """Reads Parquet files in parts: ranges of their row groups."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import chain
 from math import prod
@@ -12,12 +12,18 @@ import pyarrow.parquet as pq
 
 from p2p_aios.tables.faults import check_columns, check_loaded, malformed
 from p2p_aios.tables.unpacking import PlainFile
+from p2p_aios.tables.wide_integers import narrow_metadata, spell_wide
 
 SAMPLE_ROWS: Final = 1000
 STREAMED_BYTES: Final = 8 << 20
 _BY_PAGES: Final[dict[str, Any]] = {"buffer_size": 1 << 16, "pre_buffer": False}
 _NANOSECOND_YEARS_MS: Final = 9_223_372_036_000
 """Nanoseconds in 64 bits reach so many milliseconds from 1970: from 1677 to 2262."""
+
+
+def _validate(table: pa.Table) -> pa.Table:
+    table.validate(full=True)
+    return table
 
 
 class ParquetParts:
@@ -27,6 +33,13 @@ class ParquetParts:
         """Raises Invalid: `data_file_malformed`, `data_file_too_large`; OSError."""
         self._file = file
         self._int96_unit = "ns"
+        self._footer, self._wide = None, dict[str, bool]()
+        try:
+            pq.read_metadata(file.location)
+        except pa.ArrowNotImplementedError:
+            self._footer, self._wide = narrow_metadata(file)
+        except (pa.ArrowException, OSError, UnicodeError):
+            pass  # `_open` words it.
         with self._open() as parquet:
             self._metadata = parquet.metadata
             check_columns(file.path, self._metadata.num_columns)
@@ -40,6 +53,8 @@ class ParquetParts:
                 )
         with self._open() as parquet:
             self.schema = parquet.schema_arrow.remove_metadata()
+        if self._wide:
+            self.schema = spell_wide(self.schema.empty_table(), self._wide).schema
         self.rows = int(self._metadata.num_rows)
 
     def next_bound(self, after: int | None, rows: int) -> int | None:
@@ -57,23 +72,25 @@ class ParquetParts:
         self._check_size(groups)
         with self._open() as parquet:
             table = parquet.read_row_groups(groups).replace_schema_metadata()
-            table.validate(full=True)
-            return table
+            return spell_wide(_validate(table), self._wide)
 
     def sample(self) -> pa.Table:
         with self._open(**_BY_PAGES) as parquet:
             batch = next(parquet.iter_batches(SAMPLE_ROWS), None)
-            return pa.Table.from_batches([] if batch is None else [batch], parquet.schema_arrow)
+            rows = pa.Table.from_batches([] if batch is None else [batch], parquet.schema_arrow)
+            return spell_wide(rows, self._wide)
 
-    def stream(self) -> Iterator[pa.Table]:
-        """All rows, in parts of about `STREAMED_BYTES`, however large the row groups are."""
-        yield self.schema.empty_table()
+    def stream(self, validate: Callable[[pa.Table], pa.Table] = _validate) -> Iterator[pa.Table]:
+        """All rows, in parts of about `STREAMED_BYTES`, however large the row groups are.
+
+        validate: gives what is made of a part, and raises ArrowInvalid if that is damaged.
+        """
+        yield validate(self.schema.empty_table())
         sample = self.sample()
         rows = 1 + STREAMED_BYTES * len(sample) // (1 + sample.nbytes + 8 * prod(sample.shape))
         with self._open(**_BY_PAGES) as parquet:
             for batch in parquet.iter_batches(rows, use_threads=False):
-                batch.validate(full=True)
-                yield pa.Table.from_batches([batch])
+                yield validate(spell_wide(pa.Table.from_batches([batch]), self._wide))
 
     def load(self) -> pa.Table:
         """All rows. Raises as `check_loaded`."""
@@ -110,6 +127,7 @@ class ParquetParts:
         try:
             with pq.ParquetFile(
                 self._file.location,
+                metadata=self._footer,
                 coerce_int96_timestamp_unit=int96_unit or self._int96_unit,
                 **reading,
             ) as parquet:

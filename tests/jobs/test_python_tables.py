@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 from pathlib import Path
 
@@ -23,6 +24,7 @@ from p2p_aios.system.settings import Profile, write_profile
 from tests.compute.images.pictures import write_photos
 from tests.compute.pretrained.tiny import write_image_model
 from tests.jobs.inputs import write_inputs
+from tests.jobs.python_page import list_examples
 from tests.live.aios_here import AiosHere
 
 pytestmark = pytest.mark.slow
@@ -89,6 +91,14 @@ def test_the_index_and_kept_columns_stay_as_they_are():
     pd.testing.assert_frame_equal(result.iloc[:, :2], frame.iloc[:, 1:])
     polars = pl.DataFrame({"text": ["a"], "id": [7]})
     assert jobs.embed(polars, keep="id", **HERE).columns == ["id", "embedding", "is_cut", "error"]
+
+
+def test_the_manual_adds_results_to_a_frame_whose_index_repeats():
+    frame = pd.concat([pd.DataFrame({"body": ["a", "b"]}), pd.DataFrame({"body": ["b a", "007"]})])
+    vectors = jobs.embed(frame, **HERE)
+    names = {"frame": frame, "vectors": vectors}
+    exec(list_examples()[0].splitlines()[-1], names)
+    assert np.array_equal([*names["frame"]["embedding"]], [*vectors["embedding"]])
 
 
 @pytest.mark.parametrize("rows", [[], pd.DataFrame({"text": ["a"]})[:0], [None, None]])
@@ -206,7 +216,6 @@ def test_paths_of_images_begin_in_the_working_folder():
         (["a"], {"quote": True}, "only one of"),
         (["a"], {"model": object()}, "unknown_model"),
         (["a"], {"local": False}, "no node is named"),
-        (["\ud800"], {}, "no Unicode"),
         (3, {}, "rows_unfit"),
         (pd.DataFrame(), {}, "no columns"),
         ({"body": ["a"]}, {"text": "bodi"}, "is 'body' meant"),
@@ -223,6 +232,65 @@ def test_a_wrong_call_is_refused_in_the_words_of_python(rows, options, words):
 def test_flags_of_other_commands_and_names_of_columns_keep_their_spelling():
     same = "the model's column '--text', `aios worker run --price 1`, --allow-batch"
     assert reword(f"{same} or --max-cost") == f"{same} or `max_cost`"
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        list,
+        lambda texts: pd.Series(texts, dtype=object),
+        lambda texts: {"text": texts, "id": [1, 2, 3]},
+        lambda texts: [{"text": text} for text in texts],
+    ],
+)
+def test_a_broken_text_fails_only_its_row(make):
+    whole = jobs.embed(["a", "b"], **HERE)["embedding"].to_pylist()
+    result = pa.table(jobs.embed(make(["a", "cut \ud83d", "b"]), **HERE))
+    assert result["embedding"].to_pylist() == [whole[0], None, whole[1]]
+    assert result["error"][1].as_py().startswith("text_malformed: ")
+    asked = {"model": "decoder", "request": {"max_tokens": 1}, "local": True}
+    answers = pa.table(jobs.chat(make(["a", "cut \ud83d", "b"]), **asked))
+    assert answers["error"].is_valid().to_pylist() == [False, True, False]
+
+
+def test_a_column_that_nothing_reads_stops_no_job():
+    houses = pd.read_csv("houses.csv")
+    settings = {"label": "price", "model": "linear", "local": True}
+    model = jobs.train(houses, **settings)
+    wanted = jobs.predict(houses, model=model, local=True)["prediction"].tolist()
+    cut = pd.Series(["a", "\ud83d", *["b"] * (len(houses) - 2)], dtype=object)
+    wide = pl.Series([2**100] * len(houses), dtype=pl.Int128)
+    with_odd = houses.assign(odd=cut), houses.assign(odd=[{}] * len(houses))
+    for rows in *with_odd, pl.DataFrame(houses).with_columns(odd=wide):
+        assert [*jobs.predict(rows, model=model, local=True)["prediction"]] == wanted
+        assert [*jobs.train(rows, ignore="odd", **settings).parameters] == [*model.parameters]
+    with pytest.raises(Invalid, match="rows_unfit: row 2, column 'odd': a text of this row is no"):
+        jobs.train(with_odd[0], **settings)
+    kept = jobs.embed([{"text": "a", "odd": "\ud83d"}], keep="odd", **HERE)
+    assert kept["odd"].to_pylist() == ["?"]
+
+
+@pytest.mark.parametrize("name", ["region", "sales region", "owner's"])
+def test_the_advice_to_keep_codes_apart_works_as_it_is_written(name, capsys):
+    Path("codes.csv").write_text(f"{name},y\n" + "1.1,a\n1.10,b\n2.5,c\n" * 60)
+    settings = {"label": "y", "model": "linear", "local": True}
+    jobs.train("codes.csv", **settings)
+    advice = re.search(r"apart with `(reading=.*?)`", capsys.readouterr().err)[1]
+    keywords = eval(f"dict({advice})", vars(jobs).copy())
+    model = jobs.train("codes.csv", **settings, **keywords)
+    predicted = jobs.predict("codes.csv", model=model, local=True)["prediction"]
+    assert predicted.to_pylist() == ["a", "b", "c"] * 60
+    command("train", "codes.csv", "--label", "y", "--model", "linear", "--text", name, out="codes")
+    assert command("predict", "codes.csv", "--model", "codes")["prediction"] == predicted
+
+
+def test_the_keyword_text_is_advised_only_for_the_column_that_a_model_reads():
+    keyword = "`reading=TableOptions(text=('id',))`"
+    assert reword("to keep them apart, say --text id") == f"to keep them apart, say {keyword}"
+    assert reword("as text, with --text id, or --missing").startswith(
+        f"as text, with {keyword}, or"
+    )
+    assert reword("the column to embed with --text: 'a'") == "the column to embed with `text`: 'a'"
 
 
 def test_rows_are_known_in_any_blocks_and_order():

@@ -7,10 +7,12 @@ from io import FileIO
 from pathlib import Path
 
 import pandas as pd
+import polars as pl
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 import trio
+from pyarrow import feather
 
 from compute.batch.api import ReadingOptions, choose_model, read_record
 from compute.batch.shard_files import list_shards
@@ -116,7 +118,8 @@ def test_a_shard_from_another_program_changes_no_byte(name, place):
 def test_no_decimal_mark_is_guessed_from_a_shard_of_another_kind(bert):
     put({"1.csv": "n,text\n1.5,a\n", "2.csv": "n;text\n1,234;b\n"})
     with pytest.raises(Invalid, match=r"ambiguous: .*in/2.csv, column 'n'"):
-        run("in", bert)
+        run("in", bert, "n")
+    assert kept("in", bert, "text") == ["a", "b"]
     assert kept("in", bert, "n", decimal=",") == [1.5, 1.234]
     assert kept("in", bert, "n", decimal=".") == [1.5, 1234]
     assert kept("in", bert, "n", text=("n",)) == ["1.5", "1,234"]
@@ -128,7 +131,8 @@ def test_each_shard_has_its_notation_of_dates(bert):
     days = ("2024-02-01", "1.2.2024", "01 Feb 2024", "2024/2/1", "NA", "02/01/2024")
     put({f"{n}.csv": f"day,text\n{day},a\n" for n, day in enumerate(days)})
     with pytest.raises(Invalid, match=r"ambiguous: .*in/5.csv, column 'day'"):
-        run("in", bert)
+        run("in", bert, "day")
+    assert kept("in", bert, "text") == ["a"] * 6
     assert kept("in", bert, "day", day_first=True)[-1] == "2024-01-02"
     put({"6.csv": "day,text\n02/13/2024,a\n"})
     assert kept("in", bert, "day") == [*["2024-02-01"] * 4, None, "2024-02-01", "2024-02-13"]
@@ -156,11 +160,12 @@ def test_a_folder_is_read_in_order_and_tells_what_it_leaves_out(bert):
     put({"part-2.csv": ONE, "part-10": TWO, "z/0.json.gz": gzip.compress(b'{"text":"c","id":3}')})
     put({"e.csv": "", "f.csv": "id,text\n", "g.json.gz": gzip.compress(b""), "h.json": "[]"})
     pq.write_table(pa.table({}), "in/i.parquet")
+    put({"j.parquet": "", "k.arrow": ""})
     Path("in/z/loop").symlink_to("..")
     assert kept("in", bert) == [1, 2, 3]
     assert run("in", bert)[1].splitlines() == [
         "files that are left out: 4 ('.old.csv', 'part-9.csv', 'part-2.csv.bak', 'plot.png')",
-        "shards without rows: 5 ('e.csv', 'f.csv', 'g.json.gz', 'h.json', 'i.parquet')",
+        "shards without rows: 7 ('e.csv', 'f.csv', 'g.json.gz', 'h.json', 'i.parquet', …)",
     ]
     assert not differences()
 
@@ -189,12 +194,11 @@ def test_json_may_lack_a_key_that_has_gaps(bert):
     ("name", "content", "code"),
     [
         ("2.csv", "id,body\n2,b\n", "shards_differ"),
-        ("2.csv", "id,text,more\n2,b,c\n", "shards_differ"),
         ("2.csv", "2,b\n3,c\n", "shards_differ"),
         ("2.txt", "only a line\n", "shards_differ"),
         ("2.jsonl", '{"id":2}', "shards_differ"),
         ("2.jsonl", "no JSON", "data_file_malformed"),
-        ("2.parquet", "", "data_file_malformed"),
+        ("2.parquet", "PAR1", "data_file_malformed"),
         ("2.arrow", "ARROW1", "data_file_malformed"),
         ("2.csv.gz", gzip.compress(TWO.encode(), mtime=0)[:-9], "data_file_malformed"),
         ("2.orc", "ORC", "data_file_malformed"),
@@ -205,6 +209,73 @@ def test_a_bad_shard_is_named(bert, name, content, code):
     with pytest.raises(AiosError, match=f"{code}: .*{Path.cwd()}/in/{name}"):
         run("in", bert)
     assert os.listdir() == ["in"]
+
+
+def test_only_the_columns_that_are_read_or_kept_must_be_in_all_shards(bert):
+    put({"1.csv": ONE, "2.csv": "id,text,more\n2,b,c\n"})
+    pd.DataFrame({"id": [3], "text": ["c"]}, pd.Index([9], name="key")).to_parquet("in/3.parquet")
+    Path("clean.csv").write_text("id,text\n1,a\n2,b\n3,c\n")
+    assert run("in", bert, "id") == run("clean.csv", bert, "id")
+    with pytest.raises(Invalid, match=r"shards_differ: .*2.csv has 'more', but .*1.csv has only"):
+        run("in", bert, "more")
+
+
+def test_an_input_of_a_model_must_be_in_all_shards():
+    FRAME[:3].to_csv("in/1.csv", index=False)
+    FRAME[3:].drop(columns="Age").to_csv("in/2.csv", index=False)
+    with pytest.raises(Invalid, match=r"shards_differ: .*1.csv has 'Age'"):
+        run("in", "model", task="predict")
+
+
+def test_an_unread_column_may_have_types_that_cannot_be_joined(bert):
+    far = pa.array([2**62], pa.timestamp("s"))
+    for number, cells in enumerate((far, [[1]], [{"a": b"x"}], ["word"])):
+        with pa.ipc.new_file(
+            f"in/{number}.arrow", (rows := pa.table({"text": ["a"], "odd": cells})).schema
+        ) as file:
+            file.write_table(rows)
+    assert kept("in", bert, "text") == ["a"] * 4
+    with pytest.raises(Invalid, match="value_unfit"):
+        run("in", bert, "odd")
+
+
+@pytest.mark.parametrize("source", ["in", "in/1.parquet"])
+def test_integers_of_128_bits_are_digits_and_change_no_other_column(bert, source):
+    columns = {
+        "text": ["a", "b", "c"],
+        "hash": pl.Series([-(2**100), None, 2**127 - 1], dtype=pl.Int128),
+        "hashes": pl.Series([[1], [], None], dtype=pl.List(pl.Int128)),
+        "at": pl.Series([0, 1, 2], dtype=pl.Datetime("ms", "Asia/Tokyo")),
+    }
+    pl.DataFrame(columns).write_parquet("in/1.parquet")
+    pl.DataFrame(columns).select("text", "at").write_parquet("clean.parquet")
+    assert run(source, bert, "at") == run("clean.parquet", bert, "at")
+    assert kept(source, bert, "hash") == [str(-(2**100)), None, str(2**127 - 1)]
+    pl.DataFrame(columns).write_ipc("in/2.arrow")
+    with pytest.raises(Invalid, match=r"2.arrow.*Int128 of Polars: save it as Parquet"):
+        run("in", bert)
+
+
+@pytest.mark.parametrize("name", ["1.parquet", "1.arrow"])
+@pytest.mark.parametrize("is_coded", [False, True])
+def test_a_broken_text_fails_its_own_row_if_its_column_is_needed(bert, name, is_coded):
+    def errors(source, *keep):
+        return [(own or "").partition(":")[0] for own in kept_errors(source, *keep)]
+
+    def kept_errors(source, *keep):
+        return [json.loads(line)["error"] for line in run(source, bert, *keep)[0].splitlines()]
+
+    text, note = (
+        pa.array(cells).view(pa.string()) for cells in ([b"a", b"\xff", b"c"], [b"", b"", b"\xed"])
+    )
+    rows = pa.table({"text": text.dictionary_encode() if is_coded else text, "note": note})
+    (pq.write_table if name.endswith("parquet") else feather.write_feather)(rows, f"in/{name}")
+    put({"2.csv": "TEXT,note\nd,e\n"})
+    assert errors("in") == ["", "text_malformed", "", ""]
+    assert errors("in", "note") == ["", "text_malformed", "text_malformed", ""]
+    assert not differences()
+    if name.endswith("parquet"):
+        assert errors(f"in/{name}") == ["", "text_malformed", ""]
 
 
 def test_an_input_that_would_give_other_rows_is_refused(bert):
