@@ -38,7 +38,7 @@ class Identity:
     keys: KeyPair
     """Keys of the validator. It signs only in epochs in which it has a seat."""
     has_had_journal: bool = False
-    """Whether a journal was made together with the key. Then an empty journal shows a loss, and
+    """Whether the validator is known to have had a journal. Then an empty one shows a loss, and
     never a new network (see `memory`)."""
 
 

@@ -4,7 +4,7 @@ from p2p_aios.consensus.committee import verify_vote
 from p2p_aios.consensus.events import Refused
 from p2p_aios.consensus.instance import Instance
 from p2p_aios.consensus.memory import START
-from p2p_aios.consensus.records import Forgotten, Position
+from p2p_aios.consensus.records import Forgotten, Position, Restored
 from p2p_aios.errors import Invalid
 from p2p_aios.types.block import Proposal
 from p2p_aios.types.committee import is_quorum
@@ -58,6 +58,9 @@ def regain_if_due(x: Instance) -> None:
     """Start to sign when this is safe."""
     if not x.memory.is_lost or x.seat is None:
         return
+    if x.memory.is_unused and _has_signed(x):
+        x.memory.doubt()
+        x.out.persist(Restored())
     if _is_beginning(x):
         regain(x, START)
         return
@@ -75,6 +78,16 @@ def regain(x: Instance, position: Position) -> None:
     """Sign in the views after `position`."""
     x.memory.regain(position)
     x.out.persist(Forgotten(*position))
+
+
+def _has_signed(x: Instance) -> bool:
+    """Whether we know of a signature of our key, in a certificate or in a vote that came back."""
+    for view, round_ in x.rounds.items():
+        if any(x.seat in certificate.seats for certificate in round_.certificates.values()):
+            return True
+        if any(x.has_own(kind, view) for kind in VoteKind):
+            return True
+    return False
 
 
 def _is_watching(x: Instance, reached: Position) -> bool:

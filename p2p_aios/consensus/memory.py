@@ -25,10 +25,10 @@ signs from the second one on.
 **A key that has never signed** has nothing to contradict. It must not wait for the others to go on,
 because they may need its weight. Only the program that makes a key can know this, so it also makes
 the journal, with the record `UNUSED`. A `Forgotten` is durable before the first vote, and ends the
-effect of this record. So as long as the record holds, no vote was signed with this journal, and the
-key has had no other one. The validator tells the others in which view it is (`Listening`), and
-begins as soon as members with a quorum of the weight, itself included, are in this view. If that is
-not the chain's first view, it nullifies the view, as in `resuming`.
+effect of this record. So while it holds, no vote was signed with this journal since the key exists.
+The validator tells the others in which view it is (`Listening`), and begins as soon as members with
+a quorum of the weight, itself included, are in this view. If that is not the chain's first view, it
+nullifies the view, as in `resuming`.
 
 Nothing else proves that a key has never signed:
 
@@ -36,8 +36,10 @@ Nothing else proves that a key has never signed:
   genesis started again. Height 0 does not either, because votes come before the first block.
 - A backup has no journal, and a restored one begins with `Restored`. A copy of an unused journal
   gets this record too, because the original may have signed since (`node.voting.restoring`).
-- A whole disk that is put back cannot be told from the original, at any age. That is why even an
-  unused key waits for a quorum: it signs nothing in the old views through which it catches up.
+
+No journal, used or not, can show that its key has signed with another one, or that a whole disk was
+put back. That is why even an unused key waits for a quorum, and so signs nothing in the old views
+through which it catches up. If it sees its own signature before that, it counts as restored.
 
 **A founder of a release up to 0.14.0** has no journal before its first start, and neither has a key
 that another program made. An empty journal must let it begin, so it presumes that the network is
@@ -122,6 +124,11 @@ class Memory:
         self.present.clear()
         self.watch = self.resumed = None
 
+    def doubt(self) -> None:
+        """Count as restored: an original may have signed anything, and may still run."""
+        self.forgotten = self.resumed = None
+        self.watch = DoppelgangerWatch()
+
     def reached(self, roster: Roster) -> Position | None:
         """The lowest position that members with a quorum of the weight had not passed when they
         were first heard. None if too few members were heard."""
@@ -150,7 +157,7 @@ def memory_of(records: Iterable[JournalRecord], chain_id: Hash) -> Memory:
         if isinstance(record, Forgotten):
             memory.regain(position_of(record))
         elif isinstance(record, Restored):
-            memory = Memory(None, watch=DoppelgangerWatch(), earlier=memory.earlier)
+            memory.doubt()
         elif isinstance(record, Resumed) and memory.is_lost:
             memory.resumed = record
     return memory

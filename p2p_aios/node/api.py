@@ -29,3 +29,4 @@ from p2p_aios.node.operating import (
     resume_voting,
 )
 from p2p_aios.node.systemd import render_unit, render_worker_unit
+from p2p_aios.node.voting.restoring import begin_new

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
 
+from p2p_aios.consensus.instance import Identity
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import find_dangling
 from p2p_aios.errors import Unavailable
@@ -35,6 +36,7 @@ from p2p_aios.node.transit.service import TransitService
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
+from p2p_aios.node.voting.restoring import JOURNAL, has_had_journal
 from p2p_aios.node.work.bases import BasesWork
 from p2p_aios.node.work.calculator import Calculator, open_calculator
 from p2p_aios.node.work.cards import CardWork
@@ -85,10 +87,13 @@ async def open_parts(
         catchup = SyncDriver(chain, network, transactions, finality)
         beacon, voting = None, None
         if (key := identity.validator) is not None:
-            journal = stack.enter_context(closing(open_journal(config.node.data / "journal")))
+            journal = stack.enter_context(closing(open_journal(config.node.data / JOURNAL)))
             beacon = Beacon(chain, transactions, key)
             await beacon.follow()
-            voting = Voting(chain, committee, transactions, finality, catchup, key, beacon, journal)
+            voter = Identity(chain.chain_id, chain.params, key, has_had_journal(config.node.data))
+            voting = Voting(
+                chain, committee, transactions, finality, catchup, voter, beacon, journal
+            )
         gateway = await _open_gateway(stack, config)
         blobs = BlobService(chain, blob_store, network, columns)
         dispatcher, storage, reveals, calculator, bases = None, None, None, None, None

@@ -25,6 +25,7 @@ from p2p_aios.node.founding import (
     read_network,
 )
 from p2p_aios.node.identity import load_checkpoint
+from p2p_aios.node.voting.restoring import begin_new
 from p2p_aios.rpc.http.tls import read_certificate
 from p2p_aios.sdk.checkpoint import encode_checkpoint
 from p2p_aios.sdk.invitation import read_public_pem
@@ -56,7 +57,7 @@ _CONFIG: Final = """\
 
 [node]
 genesis = "genesis.json"    # parameters and first accounts of the chain
-data = "data"               # folder for chain, journal and blobs; it is created
+data = "data"               # folder for chain, journal and blobs
 peer_key = "peer.pem"       # key of this node on the peer-to-peer network
 {validator_key}    # key with which a validator votes
 {passphrase_file}    # file whose first line is the passphrase of the keys
@@ -205,9 +206,10 @@ def write_node_folder(wanted: NodeFolder) -> dict[str, str | None]:
 def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
     """Create the folder with its configuration, and give the values to show to the user.
 
-    The caller adds the other files. After an error, the folder is gone, so that the user can repeat
-    the command. Raises Invalid: `certificate_unusable`, `folder_exists`;
-    Unavailable(`folder_unwritable`); and as `load_config`.
+    The caller adds the other files. A validator's key must be a new one, because its journal says
+    that it has never signed. After an error, the folder is gone, so that the user can repeat the
+    command. Raises Invalid: `certificate_unusable`, `folder_exists`;
+    Unavailable(`folder_unwritable`); and as `load_config` and `begin_new`.
     """
     host, _ = RpcSection(wanted.rpc_listen).address
     token = (
@@ -228,8 +230,10 @@ def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
             ) from None
         try:
             replace_file(config, render_config(wanted, token).encode(errors="surrogateescape"))
-            load_config(config)
+            data = load_config(config).node.data
             _prepare_certificate(wanted)
+            if wanted.is_validator:
+                begin_new(data)
             yield told
         except BaseException:
             shutil.rmtree(wanted.folder, ignore_errors=True)

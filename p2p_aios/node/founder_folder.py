@@ -30,6 +30,7 @@ from p2p_aios.node.founding import (
 )
 from p2p_aios.node.genesis import make_validator_keys
 from p2p_aios.node.identity import ENTRY_FILE, load_genesis
+from p2p_aios.node.voting.restoring import JOURNAL, allow_resuming, has_had_journal, has_run
 from p2p_aios.sdk.failover import NODES_MAX
 from p2p_aios.sdk.profiles import save_member
 from p2p_aios.system.files import replace_file, write_file
@@ -37,7 +38,7 @@ from p2p_aios.system.refusal import attempting
 from p2p_aios.system.settings import Profile
 from p2p_aios.types.founding import ROLES, Charter, FounderEntry, Founding
 from p2p_aios.types.genesis import chain_id
-from p2p_aios.units import Hash
+from p2p_aios.units import Hash, Height
 
 FOUNDING_FILE: Final = "founding.json"
 
@@ -94,16 +95,12 @@ def join_founders(folder: Path, files: Sequence[Path], expected: Hash | None) ->
             "with those of the other founders",
         )
     before = chain_id(load_genesis(config.node.genesis)) if config.node.genesis.exists() else None
-    if before not in (None, chain) and config.node.data.exists():
-        raise Invalid(
-            "network_begun",
-            f"the node has already run with another genesis. If that chain has no blocks, stop "
-            f"the node, move {config.node.data} away, and repeat this",
-        )
     others = [peer_address(entry.claim) for entry in founding.entries if entry.claim != own.claim]
     former = _former_founders(folder)
     kept = [peer for peer in config.network.peers if peer not in former]
     with attempting("folder_unwritable", f"write {folder}"):
+        if before not in (None, chain):
+            _leave_genesis(config.node.data, chain)
         replace_file(folder / FOUNDING_FILE, encode_document(founding), 0o644)
         set_peers(folder / CONFIG_FILE, list(dict.fromkeys((*others, *kept))))
         replace_file(config.node.genesis, encode_document(founding.genesis), 0o644)
@@ -125,6 +122,19 @@ def save_founder(home: Path, folder: Path, founding: Founding) -> str:
     claims = dict.fromkeys((own, *(entry.claim for entry in founding.entries)))
     nodes = [known_node(claim) for claim in claims if claim.rpc_url]
     return save_member(home, profile, nodes[:NODES_MAX])
+
+
+def _leave_genesis(data: Path, chain: Hash) -> None:
+    """Prepare the node's data for another chain. Raises Invalid(`network_begun`), OSError."""
+    if has_run(data):
+        raise Invalid(
+            "network_begun",
+            f"the node has already run with another genesis. If that chain has no blocks, stop "
+            f"the node, move {data} away, and repeat this",
+        )
+    if has_had_journal(data) and not data.exists():
+        # The journal went with the data. The founder's word that no block exists replaces it.
+        allow_resuming(data / JOURNAL, chain, Height(0))
 
 
 def _former_founders(folder: Path) -> list[str]:

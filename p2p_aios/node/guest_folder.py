@@ -19,7 +19,6 @@ from p2p_aios.node.folder import (
     set_peers,
 )
 from p2p_aios.node.founding import encode_document
-from p2p_aios.node.voting.restoring import begin_new
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.failover import NODES_MAX
@@ -55,8 +54,6 @@ def begin_guest_folder(wanted: NodeFolder, invitation: Invitation) -> None:
             replace_file(wanted.folder / CHECKPOINT_FILE, trusted, 0o644)
         for role in ROLES if wanted.is_validator else ("peer",):
             save_key(wanted, role, generate_key())
-        if wanted.is_validator:
-            begin_new(wanted.folder / "data" / "journal")
         replace_file(mark, member.encode())
 
 

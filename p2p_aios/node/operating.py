@@ -6,10 +6,9 @@ from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.identity import address_of, announced_address, peer_id_of
-from p2p_aios.node.backup.contents import JOURNAL
 from p2p_aios.node.config import load_config
 from p2p_aios.node.identity import load_genesis, load_identity
-from p2p_aios.node.voting.restoring import allow_resuming
+from p2p_aios.node.voting.restoring import JOURNAL, allow_resuming
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.registry import RegisterValidator, peer_claim

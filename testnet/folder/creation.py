@@ -23,6 +23,7 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.network.identity import address_of, peer_id_of
+from p2p_aios.node.api import begin_new
 from p2p_aios.node.genesis import (
     DORMANT_SAT,
     WORKING_BALANCE,
@@ -277,6 +278,7 @@ def _write_node(
     save_keystore(folder / "owner.pem", keys.owner, None)
     save_keystore(folder / "validator.pem", keys.validator, None)
     save_keystore(folder / "peer.pem", keys.peer, None)
+    begin_new(folder / "data")
     peers = [
         address_of(_listen(other), peer_id_of(validators[other.name].peer.secret))
         for other in plan.nodes

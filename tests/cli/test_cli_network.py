@@ -49,6 +49,10 @@ def refusal(ran):
     return ran.err.split("error [")[1].split("]")[0]
 
 
+def contents_of(folder):
+    return {path: path.is_file() and path.read_bytes() for path in Path(folder).rglob("*")}
+
+
 def test_founders_get_the_same_chain_whoever_assembles(run):
     made = {name: found(run, name, "--closed", "--json").json for name in "abcd"}
     early = run("node", "run", "-c", "a/node.toml")
@@ -77,14 +81,14 @@ def test_founders_get_the_same_chain_whoever_assembles(run):
 def test_a_refused_join_changes_nothing(run):
     for name, more in (("a", ()), ("b", ()), ("c", ("--closed",))):
         found(run, name, *more)
-    before = {file: file.read_bytes() for file in Path("a").iterdir()}
+    before = contents_of("a")
     disagreed = run("network", "join", "a", "b.json", "c.json")
     assert "\n  'c' at /dns4/c.localhost/tcp/9645 wants membership closed" in disagreed.err
     other = run("network", "join", "a", "b.json", "--chain-id", "00" * 32)
     assert refusal(other) == "chain_differs"
     assert refusal(run("network", "join", "a", "b/owner.pem")) == "entry_unreadable"
     assert refusal(run("network", "join", ".", "b.json")) == "entry_missing"
-    assert {file: file.read_bytes() for file in Path("a").iterdir()} == before
+    assert contents_of("a") == before
     shutil.copy("b.json", "a/entry.json")
     assert refusal(run("network", "join", "a", "b.json")) == "entry_missing"
 
@@ -96,7 +100,7 @@ def test_a_founder_may_join_again_until_its_node_has_run(run):
     config.write_text(config.read_text().replace("peers = [", f'peers = ["{sentry}",'))
     assert run("network", "join", "a", "c.json").code == 0
     assert load_config(config).network.peers == (addresses["c"], sentry)
-    Path("a/data").mkdir()
+    Path("a/data/chain").mkdir()
     assert refusal(run("network", "join", "a", "b.json")) == "network_begun"
     assert run("network", "join", "a", "c.json").code == 0
     assert "# key with which a validator votes" in Path("a/node.toml").read_text()

@@ -8,7 +8,6 @@ from typing import IO, Final
 FORMAT: Final = 1
 CONFIG: Final = "node.toml"
 DATA: Final = "data"
-JOURNAL: Final = "journal"
 SUMMARY: Final = "backup.json"
 """A JSON object with `format`, and `sha256`: the checksum of all other files."""
 PIECE_BYTES: Final = 1 << 20

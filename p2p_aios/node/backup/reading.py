@@ -14,7 +14,6 @@ from p2p_aios.node.backup.contents import (
     CONFIG,
     DATA,
     FORMAT,
-    JOURNAL,
     SUMMARY,
     BackupContents,
     BackupProgress,
@@ -22,7 +21,7 @@ from p2p_aios.node.backup.contents import (
 )
 from p2p_aios.node.config import load_config
 from p2p_aios.node.identity import load_genesis
-from p2p_aios.node.voting.restoring import begin_restored
+from p2p_aios.node.voting.restoring import JOURNAL, begin_restored
 from p2p_aios.store.formats import check_format
 from p2p_aios.system.files import sync_folder
 from p2p_aios.system.refusal import attempting, reason
@@ -125,7 +124,7 @@ def _finish(file: Path, draft: Path, tally: BackupTally) -> BackupContents:
         raise _damaged(file, f"its {CONFIG} names files that are not in it")
     chain = chain_id(load_genesis(node.genesis))
     if node.validator_key is not None:
-        begin_restored(node.data / JOURNAL)
+        begin_restored(node.data)
     for inner, _, _ in os.walk(draft):
         sync_folder(Path(inner))
     return tally.contents(chain, is_validator=node.validator_key is not None)

@@ -19,7 +19,6 @@ from p2p_aios.node.backup.contents import (
     CONFIG,
     DATA,
     FORMAT,
-    JOURNAL,
     SUMMARY,
     BackupContents,
     BackupProgress,
@@ -27,6 +26,7 @@ from p2p_aios.node.backup.contents import (
 )
 from p2p_aios.node.config import CONFIG_BYTES_MAX, NodeConfig, load_config
 from p2p_aios.node.identity import load_genesis
+from p2p_aios.node.voting.restoring import JOURNAL
 from p2p_aios.store.copying import open_copy
 from p2p_aios.store.lmdb import DATA_FILE
 from p2p_aios.store.tail import TAIL_FILE

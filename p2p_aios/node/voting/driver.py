@@ -40,7 +40,7 @@ from p2p_aios.consensus.events import (
 )
 from p2p_aios.consensus.instance import Identity
 from p2p_aios.consensus.simplex import Simplex
-from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
 from p2p_aios.ledger.environment import epoch_of, is_epoch_end
 from p2p_aios.ledger.lookup import read_beacon_position, read_committee
@@ -92,7 +92,7 @@ class Voting:
         transactions: TransactionPool,
         finality: Finality,
         catchup: SyncDriver,
-        key: KeyPair,
+        identity: Identity,
         beacon: Beacon,
         journal: Journal,
     ) -> None:
@@ -101,7 +101,7 @@ class Voting:
         self._transactions = transactions
         self._finality = finality
         self._catchup = catchup
-        self._key = key
+        self._key = identity.keys
         self._beacon = beacon
         self._journal = journal
         self._inbox_in, self._inbox = trio.open_memory_channel[ConsensusEvent](EVENTS_MAX)
@@ -116,7 +116,7 @@ class Voting:
         """Set as soon as there is an epoch without a seat of this validator."""
         doubt_copy(journal, chain.chain_id, chain.tip.height)
         self.core = Simplex(
-            Identity(chain.chain_id, chain.params, key),
+            identity,
             anchor_of(chain),
             committee_after(chain, chain.tip.height),
             journal.replay(),

@@ -80,6 +80,12 @@ def _tell_seat(core: Simplex, state: SeatState) -> None:
                 epoch,
                 epoch + 1,
             )
+        case SeatState.LISTENING if core.instance.memory.is_unused:
+            log.info(
+                "epoch=%d our seat is new: it begins when validators with more than 2/3 of the"
+                " weight, itself included, are in its view",
+                epoch,
+            )
         case SeatState.LISTENING:
             # Before the first final block this is normal, and no reason for a warning.
             log.log(
