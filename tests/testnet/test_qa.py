@@ -148,7 +148,7 @@ def test_the_report_shows_figures_plots_and_failures() -> None:
     assert all(imread(BytesIO(plot)).std() > 0 for plot in plots.values())
     for words in (
         "**5 of 6 trials have passed.** Not run: finality-4, finality-7, loss-1,",
-        "| throughput | passed | sustains 1,000 transfers/s; at most 1,100 |",
+        "| throughput | passed | finalizes up to 1,100 transfers/s |",
         "| 1,500 | 1,100 | no | 500 / 900 |",
         "median finality 100 ms |",
         "median finality 400 ms |",

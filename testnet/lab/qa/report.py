@@ -91,8 +91,7 @@ def summary_of(result: TrialFindings) -> str:
     """The main figure of a trial."""
     figures = result.figures
     if "final_max_per_s" in figures:
-        sustained = _number(figures["sustained_per_s"] or 0)
-        return f"sustains {sustained} transfers/s; at most {figures['final_max_per_s']:,}"
+        return f"finalizes up to {figures['final_max_per_s']:,} transfers/s"
     if (ms := figures.get("finality_p50_ms")) is not None:
         return f"median finality {ms:,} ms"
     if recoveries := result.series.get("recoveries"):
