@@ -8,6 +8,7 @@ import pytest
 
 from p2p_aios.codec import schema
 from p2p_aios.node.identity import NodeKeys
+from p2p_aios.node.voting.restoring import begin_new
 from p2p_aios.types.block import Block
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.request import RANGE_BLOCKS_MAX
@@ -97,6 +98,33 @@ async def test_a_validator_that_lost_its_journal_listens_before_it_votes_again(
         silent, votes = caplog.messages
         assert "it signs nothing until" in silent
         assert "our seat votes from view" in votes
+
+
+async def test_a_late_founder_votes_although_the_chain_stands_without_it(tmp_path: Path) -> None:
+    """The first founder has no journal, like those of earlier releases."""
+    async with open_cluster(tmp_path, params=replace(BRISK, epoch_blocks=1200)) as cluster:
+        for seat in range(1, 4):
+            begin_new(tmp_path / f"validator-{seat}")
+        *_, third = [await cluster.start_validator(seat) for seat in range(3)]
+        await cluster.until_height(3)
+        await cluster.stop(third)
+        await cluster.start_validator(3)
+        await cluster.until_height(cluster.height + 5)
+
+
+async def test_a_wiped_founder_does_not_take_the_network_for_new(tmp_path: Path) -> None:
+    async with open_cluster(tmp_path, params=replace(BRISK, epoch_blocks=1200)) as cluster:
+        for seat in range(4):
+            begin_new(tmp_path / f"validator-{seat}")
+        shutil.rmtree(tmp_path / "validator-0")
+        wiped, *others = [await cluster.start_validator(seat) for seat in range(3)]
+        core = wiped.parts.voting.core
+        await cluster.until(lambda: not any(other.parts.voting.core.is_silent for other in others))
+        await cluster.until(lambda: len(core.instance.memory.heard) == 2 or not core.is_listening)
+        assert core.is_listening
+        await cluster.start_validator(3)
+        await cluster.until(lambda: not core.is_silent)
+        await cluster.until_height(3)
 
 
 async def test_a_lone_validator_restarts_in_the_middle_of_an_epoch(tmp_path: Path) -> None:

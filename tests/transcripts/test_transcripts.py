@@ -40,7 +40,7 @@ from p2p_aios.consensus.events import (
     Verify,
 )
 from p2p_aios.consensus.instance import Identity
-from p2p_aios.consensus.memory import START
+from p2p_aios.consensus.memory import START, UNUSED
 from p2p_aios.consensus.records import Forgotten, JournalRecord, Silenced
 from p2p_aios.consensus.simplex import Simplex
 from p2p_aios.crypto.hashing import sha256
@@ -114,6 +114,7 @@ class Dialogue:
     now_ms: int = 0
     blocks: dict[str, Block] = field(default_factory=dict)
     journal: list[JournalRecord] = field(default_factory=lambda: [Forgotten(*START)])
+    has_had_journal: bool = False
     anchor: Anchor = GENESIS
     building: Build | None = None
     core: Simplex | None = None
@@ -131,6 +132,8 @@ class Dialogue:
                 self.blocks[name] = make_block(
                     self.blocks.get(parent), self.epoch, int(view), by, int(at)
                 )
+            case ["new", "key"]:
+                self.journal, self.has_had_journal = [UNUSED], True
             case ["lose", "journal"]:
                 self.journal.clear()
             case ["crash"]:
@@ -160,8 +163,9 @@ class Dialogue:
     def event(self, words: list[str]) -> ConsensusEvent:
         match words:
             case ["start"]:
+                params = replace(MAINNET, epoch_blocks=self.epoch_blocks)
                 self.core = Simplex(
-                    Identity(CHAIN_ID, replace(MAINNET, epoch_blocks=self.epoch_blocks), KEYS[0]),
+                    Identity(CHAIN_ID, params, KEYS[0], self.has_had_journal),
                     self.anchor,
                     committee(self.epoch),
                     self.journal,
