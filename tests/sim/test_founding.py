@@ -9,7 +9,7 @@ import pytest
 
 from p2p_aios.consensus.memory import UNUSED
 from p2p_aios.consensus.records import Restored
-from p2p_aios.node.voting.restoring import doubts_of_copy
+from p2p_aios.node.voting.restoring import COPY_BLOCKS_MAX, doubts_of_copy
 from p2p_aios.types.message import Listening
 from p2p_aios.types.vote import VoteKind
 from testnet.lab.simulate.application import CHAIN_ID
@@ -58,11 +58,13 @@ def test_founders_with_and_without_a_first_journal_begin_together(nodes):
             assert not any(validator.core.is_silent for validator in world.validators), earlier
 
 
-def test_folders_that_were_copied_before_their_first_start_begin_beside_a_nuller():
-    world = World(Conditions(villains={3: "nuller"}, faults=(late(0, 5_000),), heal_ms=0))
+def test_a_late_founder_with_a_copied_folder_joins_a_chain_that_stands_at_its_first_blocks():
+    faults = late(0, 6_000), Fault(3_000, 60_000, "crash", (3,))
+    world = World(Conditions(faults=faults, heal_ms=0))
     for validator in world.validators:
         validator.journal += doubts_of_copy(validator.journal, CHAIN_ID, 0)
-    assert run(world, 12_000) >= 4
+    assert 1 <= run(world, 5_900) <= COPY_BLOCKS_MAX
+    assert run(world, 6_000) > COPY_BLOCKS_MAX + 4
 
 
 @pytest.mark.parametrize("index", [0, 1, 2])
