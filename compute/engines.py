@@ -125,6 +125,7 @@ FORMATS: Final = {
     "onnx": FormatEntry(
         "compute.formats.onnx.model:OnnxModel",
         (Skill.CLASSIFY,),
+        version=2,
         own_tasks={"predict": "compute.formats.onnx.predicting:GraphPredictTask"},
     ),
     "transformers": FormatEntry(

@@ -32,6 +32,7 @@ from compute.answers.model_ids import (
     AGENT_FORMAT,
     agent_model,
     claimed_base,
+    find_claimed,
     is_transformer,
     load_brought,
     open_claimed,

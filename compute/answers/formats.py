@@ -73,6 +73,8 @@ class OpenedModel(ABC):
     """From which it was opened. No output may replace them."""
     label: str = ""
     """The column that it predicts, if its files tell that."""
+    notes: tuple[str, ...] = ()
+    """For its user: where the results may differ from those of the original model, and why."""
 
     runs_as_opened: ClassVar[bool] = False
     """Whether its owner's machine skips `load`, which would only add a sandbox and a copy."""

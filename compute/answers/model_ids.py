@@ -69,13 +69,23 @@ def open_claimed(base: PretrainedBase, name: str, use: ModelUse) -> OpenedModel 
         raise unknown_format(name)
     if format in TRANSFORMER_FORMATS:
         return None
-    model = open_model(name, use)
-    for version in range(1, VERSION_MAX + 1):
-        if _hash_model(model, version) == base.id:
-            if version > find_format(format).version:
-                why = f"version {version} of the format {format} has made this receipt; update it"
-                raise Invalid("receipt_too_new", why)
-            return replace(model, version=version)
+    return find_claimed(open_model(name, use), base.id)
+
+
+def find_claimed(copy: OpenedModel, id: Hash) -> OpenedModel | None:
+    """Give an opened model the form and the version that have this id, if any do.
+
+    Raises Invalid(`receipt_too_new`).
+    """
+    if claimed_base(copy).id == id:
+        return copy
+    for model in filter(None, (copy.find_former(), copy)):
+        for version in range(1, VERSION_MAX + 1):
+            if _hash_model(model, version) == id:
+                if version > find_format(model.format).version:
+                    why = f"version {version} of the format {model.format} has made this receipt"
+                    raise Invalid("receipt_too_new", f"{why}; update it")
+                return replace(model, version=version)
     return None
 
 

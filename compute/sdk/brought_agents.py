@@ -7,7 +7,7 @@ from compute.answers.api import (
     OpenedModel,
     agent_model,
     check_disputable,
-    claimed_base,
+    find_claimed,
     is_transformer,
     load_brought,
     open_model,
@@ -44,7 +44,14 @@ async def check_brought(client: Client, model: OpenedModel, bond: int) -> AgentM
     brought = agent_model(model)
     if bond:
         check_disputable(model, disputable_bytes(await client.params()))
-        if not (await client.read(get_offers, GetOffers())).audits(brought.spec):
+        offers = await client.read(get_offers, GetOffers())
+        if offers.brought_mib >= brought.spec.brought_mib and not offers.audits(brought.spec):
+            raise Invalid(
+                "model_not_accepted",
+                f"too few validators list the engine {brought.spec.engine.title}, which this model "
+                "needs; register it without a bond, or let their operators upgrade AIOS",
+            )
+        if not offers.audits(brought.spec):
             raise Invalid(
                 "model_not_accepted",
                 f"too few validators run an ONNX model of {brought.spec.brought_mib} MiB; register "
@@ -67,8 +74,8 @@ async def find_brought(
     Raises Unavailable(`model_folder_missing`), and as `load_brought`.
     """
     brought = require(entry.spec.brought, "the agent has brought a model")
-    if copy is not None and claimed_base(copy).id == brought.id:
-        return copy
+    if copy is not None and (model := find_claimed(copy, brought.id)):
+        return model
     if not entry.spec.bond:
         why = f"agent {entry.number} has not published its model; give the file that it registered"
         raise Unavailable("model_folder_missing", why)

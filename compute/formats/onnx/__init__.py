@@ -1,7 +1,8 @@
 """The format of a buyer's own graph, in an ONNX file. Begin with `model` and `document`.
 
-At its owner, `importing` and `companions` open the files. `reading`, `matching` and `cells` make
-`rows` of the input, `metering` finds their ceiling and `layout`, and `columns` writes the output.
+At its owner, `importing` and `companions` open the files, and `unread` names what of them is not
+followed. `reading`, `matching`, `cells` and `tokens` make `rows` of the input, `metering` finds
+their ceiling and `layout`, and `columns` writes the output.
 
 At a worker, `predicting` turns rows into `results`. `sandboxed` runs the `canonical` graph for it,
 and for the `skill` that answers an agent's `questions`.

@@ -13,7 +13,7 @@ from compute.exact.quantize import Int64s
 from compute.features.api import naming_cell, read_values, transform
 from compute.features.cells import as_text, value_key
 from compute.features.document import DateFeature, NumberFeature, TextFeature, VectorFeature
-from compute.formats.onnx.categories import map_spellings
+from compute.formats.onnx.categories import NONE, map_spellings
 from compute.formats.onnx.matching import lacking_columns
 from compute.formats.onnx.rows import encode_cells, encode_single
 from compute.formats.onnx.values import describe_range, fit_shape, narrow, read_value
@@ -30,6 +30,7 @@ RowErrors = dict[int, RowError]
 """By the places of their rows. A row keeps its first."""
 _UNKNOWN: Final = "none of the model's categories; are they rare, or spelled in another way?"
 _TWINS: Final = "taken for one category, but the model has several that differ only in blanks"
+_AS_NONE: Final = "missing, and taken for the model's category 'None'"
 _INFINITE: Final = "infinite, or too large for the model's type"
 _MISSING: Final = "missing, and the model gets NaN"
 
@@ -46,6 +47,7 @@ class InputReader:
         self.spelled: dict[str, pa.ChunkedArray] = {}
         """The last slice, as the features of an export of AIOS read it."""
         self._categories = [model.categories.get((place, at)) for at in range(len(names))]
+        self._filled = {name for at, name in enumerate(names) if (place, at) in model.filled}
         self._odd_rows: dict[tuple[str, str], Tensor] = {}
         self._odd_counts: dict[tuple[str, str], tuple[int, int]] = {}
         self._rows = 0
@@ -93,25 +95,27 @@ class InputReader:
             for (name, why), (n, at) in self._odd_counts.items()
         ]
 
-    def _mark_numbers(self, name: str, x: Tensor, known: set[Any] | None) -> None:
+    def _mark_numbers(self, name: str, x: Tensor, known: list[Any] | None) -> None:
         self._odd_rows[name, _INFINITE] = np.isinf(x)
         if known:
-            self._odd_rows[name, _UNKNOWN] = ~np.isin(x, [*known]) & ~np.isnan(x)
-        if not (self._model.is_ours or self._model.operators & {"Imputer", "IsNaN"}):
+            self._odd_rows[name, _UNKNOWN] = ~np.isin(x, known) & ~np.isnan(x)
+        if not (self._model.is_ours or name in self._filled):
             self._odd_rows[name, _MISSING] = np.isnan(x)
 
     def _read_texts(
-        self, name: str, column: pa.ChunkedArray, known: set[Any] | None
+        self, name: str, column: pa.ChunkedArray, known: list[Any] | None
     ) -> pa.ChunkedArray:
         texts = as_text(column).cast(pa.string())
         if self._feature:
             self.spelled[self._feature.name] = texts
         if not known:
             return texts
-        spellings = map_spellings(known)
+        spellings = map_spellings(known, self._model.version)
         places = pc.index_in(texts, pa.array([*spellings]))
         if twins := [text.strip() for text in known if spellings[text.strip()] != text]:
             self._odd_rows[name, _TWINS] = pc.is_in(texts, pa.array(twins)).to_numpy()
+        if spellings.get("") == NONE == max(known):  # Its place does not tell a gap from the word.
+            self._odd_rows[name, _AS_NONE] = pc.equal(texts, pa.scalar("")).to_numpy()
         self._odd_rows[name, _UNKNOWN] = places.is_null().to_numpy()
         return pc.coalesce(pc.take(pa.array([*spellings.values()]), places), texts)
 

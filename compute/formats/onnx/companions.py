@@ -13,14 +13,22 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.exact.graph.form import TEXT, Tensor
+from compute.exact.graph.form import TEXT
 from compute.export.manifest import FEATURES_FILE
 from compute.features.api import read_features
 from compute.features.document import FeaturesDocument
-from compute.formats.onnx.categories import ColumnPlace, find_categories, list_text_categories
+from compute.formats.onnx.categories import (
+    Categories,
+    ColumnPlace,
+    find_categories,
+    find_filled,
+    list_text_categories,
+    map_spellings,
+)
 from compute.formats.onnx.document import (
     CELLS_MAX,
     OUTPUTS_MAX,
+    VERSION,
     GraphDocument,
     GraphInput,
     GraphOutput,
@@ -29,20 +37,27 @@ from compute.formats.onnx.document import (
     number_type,
 )
 from compute.formats.onnx.importing import ImportedModel, Port
-from compute.formats.onnx.preprocessor import read_shades, read_shaping
+from compute.formats.onnx.preprocessor import list_unread, read_shades, read_shaping, rename_keys
+from compute.formats.onnx.tokens import (
+    CONFIG,
+    SENTENCE_CONFIG,
+    SPECIAL_TOKENS,
+    TOKENIZER,
+    TOKENIZER_CONFIG,
+    TextTokens,
+    follow_settings,
+    read_first_tokens,
+)
+from compute.formats.onnx.unread import check_image_files, check_text_files, describe_unread
 from compute.images.shaping import ImageShaping
-from compute.pretrained.api import PREPROCESSOR, TextCoder, read_settings
+from compute.pretrained.api import PREPROCESSOR, read_settings
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import number_repeats
 
-CONFIG: Final = "config.json"
-TOKENIZER: Final = "tokenizer.json"
-_TOKENIZER_CONFIG: Final = "tokenizer_config.json"
-_SENTENCE_CONFIG: Final = "sentence_bert_config.json"
 _NAMES: Final = (
     *(CONFIG, PREPROCESSOR, FEATURES_FILE),
-    *(TOKENIZER, _TOKENIZER_CONFIG, _SENTENCE_CONFIG, "special_tokens_map.json"),
+    *(TOKENIZER, TOKENIZER_CONFIG, SENTENCE_CONFIG, SPECIAL_TOKENS),
 )
 _TOKEN_INPUTS: Final = {
     "input_ids": InputSource.TOKENS,
@@ -53,52 +68,43 @@ _TOKEN_INPUTS: Final = {
 _SEARCHES: Final = frozenset({"NonZero", "NonMaxSuppression", "Compress", "Unique"})
 """The shapes of their outputs depend on values."""
 _PIXEL_MASK: Final = "pixel_mask"
-_USUAL_CONTEXT: Final = 512
-
-
-@dataclass(frozen=True, slots=True)
-class TextTokens:
-    """Turns a text, or a pair of texts, into the inputs of a transformer."""
-
-    coder: TextCoder
-    inputs: tuple[GraphInput, ...]
-    context: int
-    padding: int
-
-    def encode(self, texts: Sequence[str]) -> tuple[list[Tensor], bool]:
-        """Also tell whether it was cut. Only a graph with a fixed length gets padding.
-
-        Raises Invalid(`text_malformed`).
-        """
-        if len(texts) == 2:
-            pair = self.coder.encode_pair(texts[0], texts[1], self.context, reads_names=True)
-            tokens, types, is_cut = pair.tokens, pair.types, pair.is_cut
-        else:
-            (tokens,), cut = self.coder.encode_texts(texts, self.context, reads_names=True)
-            types, is_cut = [0] * len(tokens), bool(cut)
-        rest = max(0, *(own.size - len(tokens) for own in self.inputs))
-        values = {
-            "input_ids": tokens + [self.padding] * rest,
-            "position_ids": [*range(len(tokens) + rest)],
-            "attention_mask": [1] * len(tokens) + [0] * rest,
-            "token_type_ids": types + [0] * rest,
-        }
-        return [np.array([values[own.name]], own.sent_dtype) for own in self.inputs], is_cut
+_BY_VOTES: Final = (
+    "as in scikit-learn, the votes of a support vector machine decide its class; in a close case, "
+    "another class can have the highest score or probability"
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Companions:
     document: GraphDocument
     files: tuple[Path, ...]
-    tokens: TextTokens | None
-    shaping: ImageShaping | None
-    features: FeaturesDocument | None
-    """Of a model that AIOS has exported, if they still lie beside it."""
     is_ours: bool
     """Whether AIOS has exported it. It then takes a date as its seconds."""
     operators: frozenset[str]
-    categories: dict[ColumnPlace, set[Any]]
+    categories: Categories
     """Empty for an export of AIOS, which takes other spellings, too."""
+    filled: set[ColumnPlace]
+    """The columns of numbers whose gaps the graph deals with."""
+    features: FeaturesDocument | None
+    """Of a model that AIOS has exported, if they still lie beside it."""
+    tokens: TextTokens | None = None
+    shaping: ImageShaping | None = None
+    version: int = 1
+    """Of the format, by whose rules the files and rows are read."""
+    notes: tuple[str, ...] = ()
+    """Where the results may differ from those of the original model, and why."""
+    first: "Companions | None" = None
+    """The same files by the rules of version 1."""
+
+    @property
+    def needed_version(self) -> int:
+        """The oldest version of the format that gives the graph the same inputs."""
+        if self.first is None:
+            return self.version
+        texts = [own for (n, _), own in self.categories.items() if self.document.inputs[n].is_text]
+        is_alike = all(map_spellings(own, 1) == map_spellings(own, VERSION) for own in texts)
+        is_alike &= len(self.document.categories) <= len(self.document.inputs)
+        return 1 if is_alike and self.tokens == self.first.tokens else VERSION
 
 
 def read_companions(file: Path, imported: ImportedModel) -> Companions:
@@ -109,11 +115,32 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     home = file.absolute().parent
     folders = [home.parent, home] if home.name == "onnx" else [home]
     files = {name: at / name for at in folders for name in _NAMES if os.path.isfile(at / name)}
+    first = _read_first(file, files, imported)
+    document, tokens, notes = first.document, first.tokens, []
+    texts = list_text_categories(first.categories, document.inputs, VERSION)
+    document = replace(document, categories=texts)
+    if tokens is not None:
+        written = json.loads(files[TOKENIZER].read_bytes())
+        tokens = follow_settings(tokens, files, written)
+        notes += check_text_files(folders, tokens, written, [own.name for own in imported.outputs])
+    elif first.shaping is not None:
+        settings = rename_keys(read_settings(files[PREPROCESSOR]))
+        document = replace(document, shades=read_shades(settings))
+        notes += describe_unread(PREPROCESSOR, list_unread(settings))
+        notes += check_image_files(folders)
+    if _decides_by_votes(imported):
+        notes.append(_BY_VOTES)
+    return replace(
+        first, document=document, tokens=tokens, version=VERSION, notes=tuple(notes), first=first
+    )
+
+
+def _read_first(file: Path, files: dict[str, Path], imported: ImportedModel) -> Companions:
     inputs, config = tuple(map(_describe_input, imported.inputs)), read_settings(files.get(CONFIG))
     tokens, shaping, shades = None, None, b""
     if TOKENIZER in files and {"input_ids"} <= {own.name for own in inputs} <= {*_TOKEN_INPUTS}:
         inputs = tuple(replace(own, source=_TOKEN_INPUTS[own.name]) for own in inputs)
-        tokens = _read_tokens(files, config, inputs)
+        tokens = read_first_tokens(files, inputs)
     elif PREPROCESSOR in files and (pixels := _find_pixels(inputs)):
         inputs = tuple(
             replace(own, source=InputSource.MASK) if own.name == _PIXEL_MASK else pixels
@@ -125,7 +152,7 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     classes, logits = _find_classes(imported, config)
     cid, features = imported.metadata.get("features_cid"), None
     categories = {} if cid else find_categories(imported.graph, inputs)
-    texts = list_text_categories(categories, inputs)
+    texts = list_text_categories(categories, inputs, 1)
     operators = frozenset(node.operator for node in imported.graph.nodes)
     # The graphs of AIOS look for the distinct texts of a column, of which a row has one.
     searches = bool(operators & _SEARCHES) and not cid
@@ -137,13 +164,22 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     return Companions(
         document=document,
         files=(file, *files.values()),
-        tokens=tokens,
-        shaping=shaping,
-        features=features,
         is_ours=bool(cid),
         operators=operators,
         categories=categories,
+        filled=find_filled(imported.graph, inputs),
+        features=features,
+        tokens=tokens,
+        shaping=shaping,
     )
+
+
+def _decides_by_votes(imported: ImportedModel) -> bool:
+    """Only the margin between two classes always agrees with the vote."""
+    machines = [node for node in imported.graph.nodes if node.operator == "SVMClassifier"]
+    if len(machines) != 1:
+        return False
+    return len(imported.classes) > 2 or bool(np.size(machines[0].attributes.get("prob_a", ())))
 
 
 def _describe_input(port: Port) -> GraphInput:
@@ -164,28 +200,6 @@ def _find_pixels(inputs: Sequence[GraphInput]) -> GraphInput | None:
     if axes[1] in (3, None):
         return replace(others[0], axes=(1, 3, *axes[2:]), source=InputSource.PIXELS)
     return None
-
-
-def _read_tokens(
-    files: dict[str, Path], config: dict[str, Any], inputs: tuple[GraphInput, ...]
-) -> TextTokens:
-    positions = _count(config.get("max_position_embeddings") or config.get("n_positions"))
-    if positions and config.get("model_type") in ("roberta", "xlm-roberta", "camembert", "mpnet"):
-        positions -= 2  # Their positions begin after the padding's.
-    lengths = [
-        positions,
-        _count(read_settings(files.get(_TOKENIZER_CONFIG)).get("model_max_length")),
-        _count(read_settings(files.get(_SENTENCE_CONFIG)).get("max_seq_length")),
-        *(own.size for own in inputs),
-    ]
-    context = min(filter(None, lengths), default=_USUAL_CONTEXT)
-    coder = TextCoder(files, _count(config.get("vocab_size")) or 1 << 31)
-    return TextTokens(coder, inputs, context, _count(config.get("pad_token_id")))
-
-
-def _count(value: object) -> int:
-    """0 for what is none. A tokenizer without a limit states one of 10^30."""
-    return value if type(value) is int and 0 < value < 1 << 24 else 0
 
 
 def _find_classes(

@@ -13,6 +13,8 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 
+VERSION: Final = 2
+"""Of the format. It differs from version 1 only in how values and texts become inputs."""
 ROW_BYTES_MAX: Final = 6 << 20
 """Of a row, and of its result. An image of 800 × 1,333 pixels fits, with its mask."""
 DOCUMENT_BYTES_MAX: Final = 4 << 20
@@ -125,7 +127,8 @@ class GraphDocument:
     shades: Annotated[bytes, Size(0, SHADES_BYTES)] = b""
     """For images: the float32 that each value of each colour becomes."""
     categories: Annotated[tuple[_Names, ...], Size(0, CELLS_MAX)] = ()
-    """For each input, the texts that its encoder knows. Agents need them without the graph."""
+    """For each input of one text, those that its encoder knows. Agents need them without the graph.
+    For version 2, those for each column of the wider inputs of texts may follow."""
     searches: bool = False
     """Whether shapes depend on values. An output's first axis may then count finds, not rows."""
 

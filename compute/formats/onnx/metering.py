@@ -11,14 +11,20 @@ import numpy as np
 
 from compute.answers.skills import parse_object
 from compute.batch.api import ColumnRows, RowBlock, named_pass, tell_share
-from compute.exact.graph.form import COST_MAX
+from compute.exact.graph.form import COST_MAX, Tensor
 from compute.exact.graph.program import Outcome
-from compute.formats.onnx.document import ROW_BYTES_MAX, GraphDocument, RowTerms, Shape
+from compute.formats.onnx.document import (
+    ROW_BYTES_MAX,
+    GraphDocument,
+    ResultLayout,
+    RowTerms,
+    Shape,
+)
 from compute.formats.onnx.layout import find_layout
 from compute.formats.onnx.outcomes import count_text_work
 from compute.formats.onnx.results import ResultCodec
 from compute.formats.onnx.rows import cells_of_objects, decode_cells
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, require
 
 if TYPE_CHECKING:
     from compute.formats.onnx.model import OnnxModel
@@ -39,8 +45,8 @@ class _Sample(NamedTuple):
     outcome: Outcome
 
 
-def measure_terms(model: "OnnxModel", blocks: Iterable[RowBlock]) -> RowTerms:
-    """Meter rows, and add margins.
+def fit_model(model: "OnnxModel", blocks: Iterable[RowBlock]) -> "OnnxModel":
+    """Give a model its terms: meter rows, and add margins.
 
     Raises Invalid if no sample gets a result: `graph_failed`, `row_too_costly`.
     """
@@ -48,7 +54,7 @@ def measure_terms(model: "OnnxModel", blocks: Iterable[RowBlock]) -> RowTerms:
     if model.terms.ceiling != COST_MAX:  # It was fitted to another input.
         model = model.with_ceiling(COST_MAX)
     if not rows:
-        return model.terms
+        return model
     with named_pass("trying the model on some rows"):
         tried = [*_try_rows(model, rows)]
     samples = [sample for sample in tried if sample.outcome.fault is None]
@@ -67,7 +73,24 @@ def measure_terms(model: "OnnxModel", blocks: Iterable[RowBlock]) -> RowTerms:
         ROW_BYTES_MAX,
         find_layout(document, outputs),
     )
-    return replace(terms, result_bytes=_bound_result(document, terms, samples, searches))
+    terms = replace(terms, result_bytes=_bound_result(document, terms, samples, searches))
+    notes = require(model.beside, "only who has opened a model fits it").notes
+    if count := sum(_is_contradictory(document, terms.layout, own) for own in outputs):
+        why = (
+            f"in {count} of {len(outputs)} rows that were tried, the graph names another class "
+            "than that with its highest score; compare the file with the original model"
+        )
+        notes += (why,)
+    return model.with_terms(terms).with_fields(notes=notes)
+
+
+def _is_contradictory(
+    document: GraphDocument, layout: ResultLayout, outputs: Sequence[Tensor]
+) -> bool:
+    if layout.label is None or layout.scores is None:
+        return False
+    scores = outputs[layout.scores].ravel()
+    return bool(scores[document.classes.index(str(outputs[layout.label].item()))] < scores.max())
 
 
 def _choose_rows(model: "OnnxModel", blocks: Iterable[RowBlock]) -> list[bytes]:

@@ -7,12 +7,12 @@ Each command that takes a model asks `recognizes`, so most code is imported only
 """
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self, cast
 
 from compute.answers.api import ModelUse, OpenedModel
 from compute.answers.skills import Json, ModelSkill
@@ -44,6 +44,10 @@ PART_WORK_MAX: Final = 1 << 41
 """Rows × their ceiling. It takes one core about two minutes."""
 CELL_WORK: Final = 200_000
 """Carrying one cell or output of a row that runs alone, which no ceiling stops."""
+_FORMER: Final = (
+    "this began with AIOS 0.14, whose results for this model can be wrong, and keeps them; "
+    "for the corrected ones, choose another output, or register a new agent"
+)
 _IN_FOLDER: Final = ("model.onnx", "onnx/model.onnx")
 
 
@@ -54,6 +58,10 @@ class OnnxModel(OpenedModel):
     graph: Graph | None = field(default=None, repr=False)
     beside: "Companions | None" = field(default=None, repr=False)
     """Only a model that was opened has these two."""
+    former: "Callable[[], OnnxModel] | None" = field(default=None, repr=False)
+    """Makes what AIOS 0.14 made of the same files, if that differs."""
+    refit: "Callable[[OnnxModel], OnnxModel] | None" = field(default=None, repr=False)
+    """Fits that to the same input as this model."""
 
     runs_as_opened = True
 
@@ -72,30 +80,47 @@ class OnnxModel(OpenedModel):
     @classmethod
     def open(cls, name: str, use: ModelUse) -> Self:
         """Import it. Raises Invalid(`unknown_model`), and as `import_onnx`, `read_companions`."""
-        from compute.formats.onnx.canonical import encode_graph
         from compute.formats.onnx.companions import read_companions
         from compute.formats.onnx.importing import import_onnx
-        from compute.formats.onnx.layout import find_layout
+        from compute.formats.onnx.importing.corrections import correct_graph
 
         if (file := _find_file(Path(name))) is None:
             raise Invalid("unknown_model", f"there is no file {name}")
         use.on_progress("reading the model", 0)
         imported = import_onnx(file)
         beside = read_companions(file, imported)
+        graph = imported.graph if beside.is_ours else correct_graph(imported)
+        title, label = os.path.basename(os.path.abspath(name)), imported.metadata.get("label", "")
+        model = cls._pack(graph, beside, title, label)
+        first = replace(beside.first or beside, notes=(_FORMER,))
+        if graph is not imported.graph or model.version > 1 or first.document != beside.document:
+            model = replace(model, former=partial(cls._pack, imported.graph, first, title, label))
+        if use.recorded:
+            own = model if use.recorded.blobs == model.cids else model.find_former()
+            if own and use.recorded.blobs == own.cids:
+                return own.with_terms(read_terms(use.recorded.settings, own.document))
+        return model
+
+    @classmethod
+    def _pack(cls, graph: Graph, beside: "Companions", title: str, label: str) -> Self:
+        from compute.formats.onnx.canonical import encode_graph
+        from compute.formats.onnx.layout import find_layout
+
         document = read_document(blob := encode_document(beside.document))
         model = cls(
-            title=os.path.basename(os.path.abspath(name)),
-            blobs=(blob, *encode_graph(imported.graph)),
+            title=title,
+            blobs=(blob, *encode_graph(graph)),
+            version=beside.needed_version,
+            oldest_version=beside.needed_version,
             image=beside.shaping,
             files=beside.files,
-            label=imported.metadata.get("label", ""),
+            label=label,
+            notes=beside.notes,
             document=document,
             terms=RowTerms(*COST_MAX, ROW_BYTES_MAX, find_layout(document, ())),
-            graph=imported.graph,
+            graph=graph,
             beside=beside,
         )
-        if use.recorded and use.recorded.blobs == model.cids:
-            return model.with_terms(read_terms(use.recorded.settings, document))
         return model.with_terms(model.terms)
 
     @classmethod
@@ -113,7 +138,13 @@ class OnnxModel(OpenedModel):
     def with_terms(self, terms: RowTerms) -> Self:
         cells = self.document.count_cells() + len(self.document.outputs)
         work = max(terms.work, ROW_WORK_MIN, CELL_WORK * cells)
-        model = replace(self, terms=terms, settings=schema.encode(terms), row_work=work)
+        return self.with_fields(terms=terms, settings=schema.encode(terms), row_work=work)
+
+    def with_version(self, version: int) -> Self:
+        return self.with_fields(version=version, oldest_version=version)
+
+    def with_fields(self, **fields: Any) -> Self:
+        model = replace(self, **fields)
         if "program" in vars(self):  # It takes any ceiling, and need not be loaded again.
             vars(model)["program"] = self.program
         return model
@@ -123,7 +154,17 @@ class OnnxModel(OpenedModel):
 
     @property
     def companions(self) -> "Companions":
-        return require(self.beside, "only who has opened a model reads files for it")
+        beside = require(self.beside, "only who has opened a model reads files for it")
+        return beside if self.version > 1 else beside.first or beside
+
+    def find_former(self) -> Self | None:
+        if self.former is None:
+            return None
+        try:
+            former = self.former().with_fields(format=self.format)
+            return cast(Self, self.refit(former) if self.refit else former)
+        except Invalid:  # AIOS 0.14 has refused the model, or this input.
+            return None
 
     @property
     def table_purpose(self) -> "TablePurpose | None":

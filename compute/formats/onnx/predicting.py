@@ -1,9 +1,9 @@
 """Predicts with a graph. `rows` has the form of its rows, and `results` that of its results."""
 
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
 from contextlib import closing
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Final, Self, cast
 
@@ -18,12 +18,15 @@ from compute.batch.api import (
     ColumnRows,
     Questions,
     ReadingOptions,
+    RequestReader,
+    RowBlock,
     RowResult,
     TableTask,
     join_pieces,
 )
 from compute.formats.onnx.columns import GraphColumns
-from compute.formats.onnx.metering import measure_terms
+from compute.formats.onnx.document import VERSION
+from compute.formats.onnx.metering import fit_model
 from compute.formats.onnx.model import OnnxModel
 from compute.formats.onnx.reading import BLOCK_BYTES, find_columns, read_input
 from compute.formats.onnx.results import ResultCodec
@@ -47,20 +50,29 @@ class GraphPredictTask(TableTask):
     def knows_work(self) -> bool:
         return True
 
-    def with_oldest_rules(self, _path: Path, _options: ReadingOptions) -> Self:
-        return self
+    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
+        """Workers get finished inputs. If version 1 makes the same ones, all of them can run it."""
+        reader = RequestReader.THIRD if self.needs_types(path, options) else RequestReader.SECOND
+        task, beside = replace(self, request_reader=reader), self._model.beside
+        if beside is None or beside.needed_version == 1:
+            return task
+        newer, older = (replace(task, model=self._model.with_version(n)) for n in (VERSION, 1))
+        with (
+            closing(newer._read_blocks(path, options)) as ours,
+            closing(older._read_blocks(path, options)) as theirs,
+        ):
+            return older if all(map(_are_same, ours, theirs)) else newer
 
     def fitted_to(self, path: Path, options: ReadingOptions) -> Self:
-        source = self.open_input(path, options, [])
-        blocks = (block for block in read_input(source, self._model.companions, BLOCK_ROWS))
-        with closing(blocks):
-            return replace(self, model=self._model.with_terms(measure_terms(self._model, blocks)))
+        fit = partial(self._fit, path, options)
+        return replace(self, model=fit(self._model).with_fields(refit=fit))
 
     def find_columns(self, header: pa.Table, options: ReadingOptions) -> list[str]:
         found = find_columns(self._model.companions, header, options, [])
         return [name for names in found for name in names]
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
+        notes += self.model.notes
         rows_max = min(BLOCK_ROWS, 1 + BLOCK_BYTES // self._model.terms.result_bytes)
         return read_input(self.open_input(path, options, notes), self._model.companions, rows_max)
 
@@ -96,6 +108,15 @@ class GraphPredictTask(TableTask):
         terms = self._model.terms
         return ResultCodec(terms.layout, self._model.document.classes, terms.result_bytes)
 
+    def _read_blocks(self, path: Path, options: ReadingOptions) -> Generator[RowBlock, None, None]:
+        yield from read_input(
+            self.open_input(path, options, []), self._model.companions, BLOCK_ROWS
+        )
+
+    def _fit(self, path: Path, options: ReadingOptions, model: OnnxModel) -> OnnxModel:
+        with closing(replace(self, model=model)._read_blocks(path, options)) as blocks:
+            return fit_model(model, blocks)
+
     def _calculate(self, cells: RowCells) -> Sequence[RowResult]:
         model, places, pieces = self._model, [], list[Sequence[RowResult]]()
         for rows, feeds in decode_cells(model.document, cells):
@@ -111,3 +132,10 @@ class GraphPredictTask(TableTask):
         if (np.diff(order) > 0).all():
             return results
         return [results[place] for place in order.argsort().tolist()]
+
+
+def _are_same(ours: RowBlock, theirs: RowBlock) -> bool:
+    rows, others = ours.questions, theirs.questions
+    if isinstance(rows, ColumnRows) and isinstance(others, ColumnRows):
+        return ours.errors == theirs.errors and rows.table.equals(others.table)
+    return ours.errors == theirs.errors and [*rows] == [*others]

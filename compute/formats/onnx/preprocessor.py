@@ -48,6 +48,12 @@ _DEFAULTS: Final = {
     "rescale_factor": 1 / 255,
 }
 _STEPS: Final = "resize center_crop rescale normalize convert_rgb convert_annotations reduce_labels"
+_READ: Final = """
+    crop_size feature_extractor_type image_mean image_processor_type image_std resample
+    rescale_factor size data_format format input_data_format processor_class return_tensors
+""".split()  # noqa: SIM905
+"""Beside the steps. The last five change no pixel."""
+_TIMM_NAMES: Final = {"mean": "image_mean", "std": "image_std"}
 _WARPED_SIDE: Final = 384
 """From this size on, ConvNext's processor does not crop."""
 
@@ -95,6 +101,25 @@ def read_shades(given: Mapping[str, Any]) -> bytes:
     if not np.isfinite(floats).all():
         raise _malformed("its scaling gives no finite numbers")
     return floats.tobytes()
+
+
+def rename_keys(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Take timm's names for the colours. A processor of transformers would ignore them."""
+    kind, _ = _complete(given)
+    names = {key: own for key, own in _TIMM_NAMES.items() if not kind and own not in given}
+    return {names.get(key, key): value for key, value in given.items()}
+
+
+def list_unread(given: Mapping[str, Any]) -> list[str]:
+    """List the keys that neither `read_shaping` nor `read_shades` follows. Raises as these."""
+    kind, settings = _complete(given)
+    read = {*_READ, *_PROCESSORS[kind]}
+    if kind not in _SQUARING:
+        read.add("max_size")
+    if not kind and "do_center_crop" not in settings:
+        read.remove("crop_size")
+    stated = (key for key, value in given.items() if value is not None)
+    return [key for key in stated if key not in read and not key.startswith(("do_", "_"))]
 
 
 def _complete(given: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:

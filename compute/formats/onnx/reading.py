@@ -40,7 +40,8 @@ from p2p_aios.tables.archive import read_arrays
 from p2p_aios.tables.names import listed, quoted
 
 if TYPE_CHECKING:
-    from compute.formats.onnx.companions import Companions, TextTokens
+    from compute.formats.onnx.companions import Companions
+    from compute.formats.onnx.tokens import TextTokens
 
 BLOCK_BYTES: Final = 1 << 23
 """Of the arrays, or of the results, that are in memory at once."""

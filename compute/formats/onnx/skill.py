@@ -33,7 +33,7 @@ from compute.answers.skills import (
 )
 from compute.exact.graph.form import Tensor
 from compute.features.api import read_pixels
-from compute.formats.onnx.categories import map_spellings
+from compute.formats.onnx.categories import list_wide_texts, map_spellings
 from compute.formats.onnx.document import GraphDocument, GraphInput, InputSource
 from compute.formats.onnx.values import describe_input
 from compute.images.squares import ShapedSquare
@@ -55,6 +55,9 @@ class AskedModel(Protocol):
 
     @property
     def document(self) -> GraphDocument: ...
+
+    @property
+    def version(self) -> int: ...
 
     @property
     def beside(self) -> "Companions | None": ...
@@ -94,8 +97,16 @@ class GraphSkill:
         self.description += f" It knows {listed(classes)}." if classes else ""
         self.input_schema = record({own.name: _describe_input(own) for own in self._inputs})
         self.output_schema = _describe_output(model.document)
-        pairs = zip(self._inputs, model.document.categories, strict=False)
-        self._spellings = {own.name: map_spellings(known) for own, known in pairs if known}
+        columns = [(place, 0) for place in range(len(self._inputs))]
+        self._wide: list[GraphInput] = []
+        if model.version > 1 and len(model.document.categories) > len(columns):
+            self._wide = [own for own in self._inputs if own.is_text and own.size > 1]
+            columns += list_wide_texts(self._inputs)
+        self._spellings = {
+            (self._inputs[place].name, column): map_spellings(known, model.version)
+            for (place, column), known in zip(columns, model.document.categories, strict=False)
+            if known
+        }
 
     def load(self) -> None:
         _ = self._model.program
@@ -133,24 +144,32 @@ class GraphSkill:
 
     def _feed(self, arguments: Json) -> Json:
         given = (own for own in self._inputs if own.name in arguments)
-        return arguments | {own.name: self._spell(own, arguments[own.name]) for own in given}
+        fed = {own.name: self._spell(own, arguments[own.name]) for own in given}
+        for own in self._wide:
+            cells = _list_cells(own, arguments)
+            if len(cells) == own.size:
+                fed[own.name] = [self._spell(own, cell, at) for at, cell in enumerate(cells)]
+        return arguments | fed
 
-    def _spell(self, own: GraphInput, value: Any) -> Any:
+    def _spell(self, own: GraphInput, value: Any, column: int = 0) -> Any:
         """Read a value as a table's cell. A category such as a postcode may come as a number."""
         if not own.is_text:
             return _WORDS.get(value, value) if isinstance(value, str) else value
-        if not (value is None or isinstance(value, str) or _is_code(value)):
-            return value
-        text, known = "" if value is None else str(value), self._spellings.get(own.name, {})
-        return known.get(text, known.get(text.strip(), text))
+        text, known = "" if value is None else value, self._spellings.get((own.name, column), {})
+        is_typed = self._model.version > 1 and isinstance(value, bool | float)
+        if _is_code(value) or (is_typed and str(value) in known):
+            text = str(value)
+        return known.get(text, known.get(text.strip(), text)) if isinstance(text, str) else value
 
     def _list_unknown(self, arguments: Json) -> list[str]:
-        fed = self._feed(arguments)
-        return [
-            name
-            for name, known in self._spellings.items()
-            if isinstance(fed.get(name), str) and fed[name] not in known
-        ]
+        fed, wide, unknown = self._feed(arguments), {own.name for own in self._wide}, []
+        for (name, column), known in self._spellings.items():
+            value = fed.get(name)
+            if name in wide and isinstance(value, list) and column < len(value):
+                name, value = f"{name}_{column}", value[column]
+            if isinstance(value, str) and value not in known:
+                unknown.append(name)
+        return unknown
 
     def _output(self, asked: ReadQuestion, answer: Json) -> Json:
         """In the words of the agents that AIOS has trained."""
@@ -274,6 +293,15 @@ def _names_of(own: GraphInput, arguments: Json, inputs: Collection[str]) -> list
     if (first := f"{own.name}_0") in arguments and first not in inputs:
         raise malformed(f"{quoted(own.name)} is given twice", own.name)
     return [own.name]
+
+
+def _list_cells(own: GraphInput, arguments: Json) -> list[Any]:
+    """List the values of an input of one row, which may lie in a further list."""
+    if own.name not in arguments:
+        return [arguments[name] for name in _names_of(own, arguments, ())]
+    value = arguments[own.name]
+    cells = value[0] if isinstance(value, list) and len(value) == 1 else value
+    return cells if isinstance(cells, list) else []
 
 
 def _is_code(value: Any) -> bool:

@@ -152,6 +152,7 @@ def serve(
     """
     import trio
 
+    from compute.answers.api import OpenedModel
     from compute.hub.api import read_tools
 
     if not 0 <= abstain_below <= 1:
@@ -166,6 +167,8 @@ def serve(
             warn(f"{agent.name} decides by the threshold of its model, and never abstains")
         if agent.served.base is None:
             fetch_base_of(agent.served.trained.features)
+        if isinstance(model := agent.served.model, OpenedModel):
+            warn(*(f"{agent.name}: {note}" for note in model.notes))
     log_to_stderr()
     # The libraries of the protocols may log what a caller has sent.
     for library in ("mcp", "client", "httpx", "httpx2"):
@@ -211,12 +214,12 @@ class _Opener:
 
     def _open_registered(self, view: "AgentView", path: str | None) -> "HubAgent":
         """path: of the model that it has brought."""
-        from compute.answers.api import claimed_base
+        from compute.answers.api import find_claimed
         from compute.hub.api import open_registered
         from compute.sdk.brought_agents import open_brought
 
         spec, copy = view.record.spec, open_brought(path) if path else None
-        if copy and claimed_base(copy).id != (spec.brought and spec.brought.id):
+        if copy and not (spec.brought and find_claimed(copy, spec.brought.id)):
             raise Invalid(
                 "unknown_model",
                 f"your agent {spec.name} has another model than {path}; retire it and register "

@@ -5,6 +5,9 @@ its version converter, shape inference and function bodies change between its re
 
 `drafts` lists the nodes that the outputs need, `opsets` rewrites old forms, and `assembly` numbers
 the values. `tensors` reads weights, and `refusal` collects all that cannot run.
+
+That graph means what ONNX says. Where this is not what the original model gives, `corrections`
+rewrites it.
 """
 
 from collections.abc import Mapping
@@ -45,6 +48,8 @@ class ImportedModel:
     """Those of its ZipMap or its classifier, or none."""
     metadata: Mapping[str, str]
     """It may hold the owner's paths, and must stay on this machine."""
+    producer: str
+    """The program that has written the file."""
 
 
 def import_onnx(path: Path) -> ImportedModel:
@@ -70,7 +75,8 @@ def import_proto(model: ModelProto, path: Path | None = None) -> ImportedModel:
     refusal.check(graph.nodes)
     check_graph(graph)
     metadata = {str(entry.key): str(entry.value) for entry in model.metadata_props}
-    return ImportedModel(graph, inputs, outputs, assembly.find_classes(), metadata)
+    classes, producer = assembly.find_classes(), str(model.producer_name)
+    return ImportedModel(graph, inputs, outputs, classes, metadata, producer)
 
 
 def _parse(path: Path) -> ModelProto:

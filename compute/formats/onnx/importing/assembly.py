@@ -1,5 +1,6 @@
 """Builds the graph from a model's nodes. Numbers take the place of all names."""
 
+from collections.abc import Collection
 from typing import Final, TypeAlias
 
 import numpy as np
@@ -60,32 +61,17 @@ class Assembly:
             if self._is_from_pytorch:
                 settle_corners(term)
             term.outputs = declared if is_split else draft.used_outputs
-            self._append(term)
+            append_term(self._terms, term)
         for place, name in enumerate(draft.outputs[: draft.used_outputs]):
             self._define(name, Output(term, place) if term in self._terms else value)
 
     def finish(self) -> Graph:
         """Number the values. The graph has a meaning only if nothing is refused."""
         outputs = [self._find(name) for name in self._outputs]
-        read = [value for term in self._terms for value in term.inputs] + outputs
-        constants = {id(x): x for x in read if isinstance(x, np.ndarray)}
-        numbers = {key: len(self.inputs) + place for place, key in enumerate(constants)}
-
-        def number(value: Value) -> int:
-            if isinstance(value, Output):
-                return numbers[id(value.term)] + value.place
-            return value if isinstance(value, int) else numbers[id(value)]
-
-        nodes, count = [], len(self.inputs) + len(constants)
-        for term in self._terms:
-            inputs = tuple(None if value is None else number(value) for value in term.inputs)
-            nodes.append(Node(term.operator, inputs, term.outputs, term.attributes))
-            numbers[id(term)] = count
-            count += term.outputs
-            self._note_faults(nodes[-1])
-        return Graph(
-            len(self.inputs), tuple(constants.values()), tuple(nodes), tuple(map(number, outputs))
-        )
+        graph = number_terms(len(self.inputs), self._terms, outputs)
+        for node in graph.nodes:
+            self._note_faults(node)
+        return graph
 
     def find_classes(self) -> Classes:
         """Take those of the one ZipMap, or of the one classifier whose labels are an output."""
@@ -147,15 +133,6 @@ class Assembly:
             self.zipped[draft.outputs[0]] = classes
         return term.inputs[0]
 
-    def _append(self, term: Term) -> None:
-        """Add a node, after those that a rule has made for it."""
-        while term.inputs and term.inputs[-1] is None:
-            term.inputs.pop()
-        for value in term.inputs:
-            if isinstance(value, Output) and value.term not in self._terms:
-                self._append(value.term)
-        self._terms[term] = None
-
     def _note_faults(self, node: Node) -> None:
         """Note each option of a node that does not run. The registry tells only the first."""
         if not (fault := find_unsupported(node)):
@@ -165,6 +142,36 @@ class Assembly:
             alone = Node(node.operator, node.inputs, 1, {name: value})
             if (fault := find_unsupported(alone)) and " without " not in fault:
                 self._refusal.add(fault)
+
+
+def append_term(terms: dict[Term, None], term: Term) -> None:
+    """Add a node, after those that a rule has made for it."""
+    while term.inputs and term.inputs[-1] is None:
+        term.inputs.pop()
+    for value in term.inputs:
+        if isinstance(value, Output) and value.term not in terms:
+            append_term(terms, value.term)
+    terms[term] = None
+
+
+def number_terms(input_count: int, terms: Collection[Term], outputs: list[Value]) -> Graph:
+    """Make a graph of nodes that are in their order."""
+    read = [value for term in terms for value in term.inputs] + outputs
+    constants = {id(x): x for x in read if isinstance(x, np.ndarray)}
+    numbers = {key: input_count + place for place, key in enumerate(constants)}
+
+    def number(value: Value) -> int:
+        if isinstance(value, Output):
+            return numbers[id(value.term)] + value.place
+        return value if isinstance(value, int) else numbers[id(value)]
+
+    nodes, count = [], input_count + len(constants)
+    for term in terms:
+        inputs = tuple(None if value is None else number(value) for value in term.inputs)
+        nodes.append(Node(term.operator, inputs, term.outputs, term.attributes))
+        numbers[id(term)] = count
+        count += term.outputs
+    return Graph(input_count, tuple(constants.values()), tuple(nodes), tuple(map(number, outputs)))
 
 
 def _stand_in() -> Tensor:

@@ -74,9 +74,9 @@ def settle_corners(term: Term) -> None:
     if term.operator == "Resize" and is_aligned and "axes" not in term.attributes:
         match term.inputs:
             case [x, _, scales] | [x, _, scales, None] if scales is not None:
-                shape = _call("Shape", x)
-                lengths = _call("Mul", _call("CastLike", shape, scales), scales)
-                term.inputs = [x, None, None, _call("CastLike", lengths, shape)]
+                shape = call("Shape", x)
+                lengths = call("Mul", call("CastLike", shape, scales), scales)
+                term.inputs = [x, None, None, call("CastLike", lengths, shape)]
 
 
 def _as_inputs(names: tuple[str, ...], term: Term) -> Term:
@@ -84,7 +84,7 @@ def _as_inputs(names: tuple[str, ...], term: Term) -> Term:
     for name in names:
         value = term.attributes.pop(name, None)
         if isinstance(value, float):
-            term.inputs.append(_call("CastLike", np.array(value, np.float32), term.inputs[0]))
+            term.inputs.append(call("CastLike", np.array(value, np.float32), term.inputs[0]))
         elif isinstance(value, int):
             term.inputs.append(np.array([value], np.int64))
         elif isinstance(value, str):
@@ -98,7 +98,8 @@ def _moving(*names: str) -> Callable[[Term], Term]:
     return partial(_as_inputs, names)
 
 
-def _call(operator: str, *inputs: Value | None, **attributes: Attribute) -> Output:
+def call(operator: str, *inputs: Value | None, **attributes: Attribute) -> Output:
+    """Make a new node, and give its output."""
     return Output(Term(operator, list(inputs), attributes))
 
 
@@ -112,8 +113,8 @@ def _flatten_softmax(term: Term) -> Term:
     if _has(term, "axis", -1):
         return term
     x = term.inputs[0]
-    term.inputs[0] = _call("Flatten", x, axis=term.attributes.pop("axis", 1))
-    return Term("Reshape", [Output(term), _call("Shape", x)], {"allowzero": 1})
+    term.inputs[0] = call("Flatten", x, axis=term.attributes.pop("axis", 1))
+    return Term("Reshape", [Output(term), call("Shape", x)], {"allowzero": 1})
 
 
 def _count_parts(term: Term) -> Term:
@@ -147,8 +148,8 @@ def _resize(term: Term) -> Term:
     if grows or _has(term, "mode", "linear"):
         return _upsample(term)
     one = np.ones(1, np.float32)
-    shrunk = _upsample(replace(term, inputs=[x, _call("Min", scales, one)]), "ceil")
-    return _upsample(replace(term, inputs=[Output(shrunk), _call("Max", scales, one)]))
+    shrunk = _upsample(replace(term, inputs=[x, call("Min", scales, one)]), "ceil")
+    return _upsample(replace(term, inputs=[Output(shrunk), call("Max", scales, one)]))
 
 
 def _drop_empty_inputs(term: Term) -> Term:
