@@ -27,6 +27,7 @@ from compute.cluster.raylog import find_mismatch
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.system.process import ONE_THREAD, collect_rarely
 from p2p_aios.system.terminal import PlainFormatter, start_log
 from p2p_aios.types.gateway import (
@@ -88,7 +89,7 @@ def main(
     asyncio.run(_serve(backend, incoming, outgoing))
 
 
-def _wait_for_head(address: str, token_file: Path) -> None:
+def _wait_for_head(address: str, node_ip: str, token_file: Path) -> None:
     told = ""
     while True:
         try:
@@ -99,10 +100,17 @@ def _wait_for_head(address: str, token_file: Path) -> None:
             why = f"no Ray head answers at {address}"
         except AiosError as error:
             why = str(error)
+        why = _name_cause(why, node_ip)
         if why != told:
             log.warning("%s", why)
         told = why
         time.sleep(WAIT_S)
+
+
+def _name_cause(failure: str, node_ip: str) -> str:
+    if is_address_gone(node_ip):
+        return f"{failure}; {describe_gone(node_ip)}, which is compute.node_ip"
+    return failure
 
 
 def _stay_local(more: "Mapping[type[WorkRequest], ClusterHandler]") -> "GatewayBackend":
@@ -127,12 +135,13 @@ def _connect(
     from compute.cluster.driver import open_driver
     from compute.cluster.requests import HANDLERS, WARM_UPS
 
-    _wait_for_head(address, Path(token_file))
+    _wait_for_head(address, node_ip, Path(token_file))
     try:
         open_driver(address, node_ip, is_own_source=True)
         return Cluster(Handlers({**HANDLERS, **more}), WARM_UPS)
     except Exception as error:  # noqa: BLE001 - boundary: ray raises many kinds; the supervisor tries again
-        log.error("cannot join the cluster at %s: %s", address, find_mismatch(str(error)) or error)
+        why = _name_cause(str(find_mismatch(str(error)) or error), node_ip)
+        log.error("cannot join the cluster at %s: %s", address, why)
         os._exit(NO_CLUSTER)
 
 

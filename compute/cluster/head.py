@@ -9,7 +9,7 @@ import shlex
 import shutil
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -26,6 +26,8 @@ from compute.cluster.ports import (
     free_ports,
 )
 from compute.cluster.raylet import (
+    FindAddress,
+    OnDown,
     Raylet,
     RayletConfig,
     head_arguments,
@@ -69,10 +71,15 @@ def choose_dashboard_port() -> int:
     return next(free_ports(DASHBOARD_PORTS))
 
 
-async def serve_head(config: HeadConfig, on_ready: Callable[[float], None]) -> None:
-    """Run the head until cancelled.
+async def serve_head(
+    config: HeadConfig,
+    on_ready: Callable[[HeadConfig, float], None],
+    on_down: OnDown | None = None,
+    find_address: FindAddress | None = None,
+) -> None:
+    """Run the head until cancelled. It keeps its port. find_address: as for `Raylet`.
 
-    on_ready: called after each start, with its duration in seconds. Raises
+    on_ready: called after each start, with its present address and the duration in seconds. Raises
     Unavailable(`port_taken`) if another program uses the address; Invalid: `folder_unsafe`,
     `ray_token_exposed`, `address_unjoinable`; and as `supervise_raylet`.
     """
@@ -85,7 +92,7 @@ async def serve_head(config: HeadConfig, on_ready: Callable[[float], None]) -> N
         config.ray_folder, node_ip, config.token_file, config.log_file, config.cpus
     )
     arguments = head_arguments(machine, port, config.dashboard_port)
-    raylet = Raylet(machine, arguments, watched="gcs_server,raylet")
+    raylet = Raylet(machine, arguments, "gcs_server,raylet", find_address)
     ensure_token(config.token_file)
     # First end processes of an earlier run, because they may still use the port.
     await trio.to_thread.run_sync(raylet.stop)
@@ -97,10 +104,11 @@ async def serve_head(config: HeadConfig, on_ready: Callable[[float], None]) -> N
     async def announce() -> None:
         begun_s = time.monotonic()
         await raylet.wait_started()
-        on_ready(time.monotonic() - begun_s)
+        head = replace(config, address=f"{raylet.config.node_ip}:{port}")
+        on_ready(head, time.monotonic() - begun_s)
 
     try:
-        await supervise_raylet(raylet, trio.lowlevel.checkpoint, announce)
+        await supervise_raylet(raylet, trio.lowlevel.checkpoint, announce, on_down)
     finally:
         shutil.rmtree(config.ray_folder, ignore_errors=True)
 

@@ -1,7 +1,8 @@
 """Runs `ray start`, for the head of a cluster or another machine, and starts it again if it ends.
 
 It runs under `compute.cluster.parent_watch`, so that all its processes end together with this one.
-Processes that an earlier run has left are ended first.
+Processes that an earlier run has left are ended first. Ray keeps its address for life, so it is
+also started again if the machine loses that address.
 """
 
 import json
@@ -10,7 +11,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -31,6 +32,7 @@ from compute.cluster.leftovers import end_leftovers
 from compute.cluster.ports import port_arguments
 from compute.cluster.raylog import find_cause, find_mismatch, last_words, read_since, size_of
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.process import ending_signals
 
@@ -51,11 +53,20 @@ PAUSE_S_MAX: Final = 8.0
 HEALTHY_S: Final = 30.0
 """If Ray has run for this time, the pause after its end is `PAUSE_S` again."""
 POLL_S: Final = 0.25
+GONE_S_MAX: Final = 2.0
+"""Ray survives so long without its address, as when a lease is renewed."""
+ADDRESS_POLL_S: Final = 1.0
 STOP_S_MAX: Final = 8.0
 STARTS_MAX: Final = 5
 """Give up if `ray start` has ended this number of times and was never ready."""
 SESSIONS_KEPT: Final = 3
 """Number of log folders of earlier starts that are kept."""
+
+FindAddress = Callable[[str], str | None]
+"""From the last address of a raylet to that for its next start. None: there is none now. It may
+block."""
+OnDown = Callable[[Unavailable], None]
+"""Gets the reason why Ray is down, also if that changes."""
 
 log = logging.getLogger(__name__)
 
@@ -106,14 +117,45 @@ def worker_arguments(config: RayletConfig, address: str, contributor: str) -> li
 class Raylet:
     """One `ray start`, under `compute.cluster.parent_watch`."""
 
-    def __init__(self, config: RayletConfig, arguments: Sequence[str], watched: str) -> None:
+    def __init__(
+        self,
+        config: RayletConfig,
+        arguments: Sequence[str],
+        watched: str,
+        find_address: FindAddress | None = None,
+    ) -> None:
+        """find_address: None if the user has given the address, which then never changes."""
         self._config = config
+        self._find_address = find_address
         self._arguments = arguments
         self._watched = watched
         self._process: subprocess.Popen[bytes] | None = None
         self._log_start = 0
         self._started = config.folder / RAY_SUBFOLDER / "ray_current_cluster"
         """Ray writes this file when the head has registered the raylet."""
+
+    @property
+    def config(self) -> RayletConfig:
+        """With the address that it has now."""
+        return self._config
+
+    async def settle_address(self) -> bool:
+        """Choose the address of the next start, and tell whether the machine has it."""
+        old, new = self._config.node_ip, None
+        if self._find_address is not None:
+            new = await trio.to_thread.run_sync(self._find_address, old, abandon_on_cancel=True)  # type: ignore[call-arg]
+        if new is not None and new != old:
+            log.warning("Ray moves from the address %s to %s", old, new)
+            self._config = replace(self._config, node_ip=new)
+        return not is_address_gone(self._config.node_ip)
+
+    def explain_gone(self) -> Unavailable:
+        """Say that the machine has lost the address, and what follows."""
+        if self._find_address is None:
+            then = "Ray waits for it, since you have named it; to use another, restart this command"
+        else:
+            then = "Ray starts again as soon as there is a new one"
+        return Unavailable("address_gone", f"{describe_gone(self._config.node_ip)}; {then}")
 
     def start(self) -> None:
         """End processes of an earlier run, and start. Blocks for seconds: use a worker thread."""
@@ -122,7 +164,9 @@ class Raylet:
             log.warning("ended %d processes of an earlier run", ended)
         _drop_old_sessions(self._config.folder)
         self._started.unlink(missing_ok=True)
-        arguments = ("--block", *self._arguments, *port_arguments())
+        node_ip = self._config.node_ip
+        place = (f"--node-ip-address={node_ip}", f"--node-name={node_ip}")
+        arguments = ("--block", *self._arguments, *place, *port_arguments())
         ray = python_command("compute.cluster.ray_start", *arguments)
         self._log_start = size_of(self._config.log_file)
         with self._config.log_file.open("ab") as output:
@@ -173,15 +217,24 @@ class Raylet:
 
 
 async def supervise_raylet(
-    raylet: Raylet, before: Callable[[], Awaitable[None]], after: Callable[[], Awaitable[None]]
+    raylet: Raylet,
+    before: Callable[[], Awaitable[None]],
+    after: Callable[[], Awaitable[None]],
+    on_down: OnDown | None = None,
 ) -> None:
-    """Keep a raylet running until cancelled.
+    """Keep a raylet running until cancelled, at an address that the machine has.
 
     Each start waits for `before`. `after` runs at the same time as the raylet, and returns when it
     is ready. Raises Unavailable(`ray_failed`) if the raylet has ended STARTS_MAX times and was
     never ready; Invalid(`ray_version_differs`) if it has never been ready for that reason.
     """
     pause_s, starts, was_up = PAUSE_S, 0, False
+    outage: Unavailable | None = None
+
+    def tell(cause: Unavailable) -> None:
+        log.warning("%s", cause.message)
+        if on_down is not None:
+            on_down(cause)
 
     async def come_up() -> None:
         nonlocal was_up
@@ -189,23 +242,24 @@ async def supervise_raylet(
         was_up = True
 
     while True:
+        await _await_address(raylet, tell, outage)
         await before()
+        if not await raylet.settle_address():  # `before` can take long.
+            continue
         begun_s = trio.current_time()
         try:
             await trio.to_thread.run_sync(raylet.start)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(come_up)
-                while raylet.exit_code() is None:
-                    await trio.sleep(POLL_S)
-                why = await trio.to_thread.run_sync(raylet.why_ended)
+                outage = await _await_end(raylet)
                 nursery.cancel_scope.cancel()
             mismatch = await trio.to_thread.run_sync(raylet.find_mismatch)
             if mismatch is not None and not was_up:
                 raise mismatch
-            log.warning("%s", mismatch or why)
+            tell(outage if mismatch is None else Unavailable(mismatch.code, mismatch.message))
             starts += 1
             if starts >= STARTS_MAX and not was_up:
-                raise Unavailable("ray_failed", f"gave up after {starts} starts: {why}")
+                raise Unavailable("ray_failed", f"gave up after {starts} starts: {outage.message}")
         finally:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(raylet.stop)
@@ -214,12 +268,35 @@ async def supervise_raylet(
         await trio.sleep(pause_s)
 
 
+async def _await_address(raylet: Raylet, tell: OnDown, told: Unavailable | None) -> None:
+    """Return when the raylet has an address for its next start. told: the last cause."""
+    while not await raylet.settle_address():
+        gone = raylet.explain_gone()
+        if str(gone) != str(told):
+            tell(told := gone)
+        await trio.sleep(ADDRESS_POLL_S)
+
+
+async def _await_end(raylet: Raylet) -> Unavailable:
+    """Return the cause when the raylet has ended, or must end for lack of its address."""
+    node_ip, gone_s = raylet.config.node_ip, 0.0
+    while raylet.exit_code() is None:
+        gone_s = gone_s + POLL_S if is_address_gone(node_ip) else 0.0
+        if gone_s > GONE_S_MAX:
+            return raylet.explain_gone()
+        await trio.sleep(POLL_S)
+    if is_address_gone(node_ip):
+        return raylet.explain_gone()
+    return Unavailable("ray_failed", await trio.to_thread.run_sync(raylet.why_ended))
+
+
 class HeadContact:
     """What a machine checks before each attempt to join the head at host:port."""
 
-    def __init__(self, address: str, token_file: Path) -> None:
+    def __init__(self, address: str, token_file: Path, on_down: OnDown | None = None) -> None:
         self._address = address
         self._token_file = token_file
+        self._on_down = on_down
         self._was_admitted = False
 
     async def wait(self) -> None:
@@ -240,6 +317,8 @@ class HeadContact:
                     raise
                 if fault.message != told:
                     log.warning("waiting: %s", fault.message)
+                    if self._on_down is not None:
+                        self._on_down(Unavailable(fault.code, fault.message))
                 told = fault.message
                 await trio.sleep(PAUSE_S_MAX if is_refused else PAUSE_S)
             else:
@@ -283,8 +362,6 @@ async def _cancel_on_signal(scope: trio.CancelScope) -> None:
 
 def _common_arguments(config: RayletConfig) -> list[str]:
     arguments = [
-        f"--node-ip-address={config.node_ip}",
-        f"--node-name={config.node_ip}",
         f"--num-cpus={config.cpus}",
         f"--temp-dir={config.folder / RAY_SUBFOLDER}",
         "--disable-usage-stats",

@@ -65,12 +65,21 @@ def holding_folder(folder: Path) -> Iterator[None]:
 @contextmanager
 def naming_cluster(folder: Path, address: str, token_file: Path | None) -> Iterator[None]:
     """Tell `aios worker status` of the cluster. token_file: as for `check_admission`."""
-    named = {"address": address, "token_file": str(token_file.absolute()) if token_file else None}
-    replace_file(folder / CLUSTER_FILE, json.dumps(named).encode())
+    name_cluster(folder, address, token_file)
     try:
         yield
     finally:
         (folder / CLUSTER_FILE).unlink(missing_ok=True)
+
+
+def name_cluster(
+    folder: Path, address: str, token_file: Path | None, outage: Unavailable | None = None
+) -> None:
+    """Write the file of `naming_cluster`. outage: why the cluster is down. Raises OSError."""
+    named = {"address": address, "token_file": str(token_file.absolute()) if token_file else None}
+    if outage is not None:
+        named |= {"code": outage.code, "message": outage.message}
+    replace_file(folder / CLUSTER_FILE, json.dumps(named).encode())
 
 
 def find_link(folder: Path) -> str:

@@ -40,15 +40,26 @@ def read_cluster(folder: Path) -> tuple[str, Path | None] | None:
         return None
 
 
+def _read_outage(folder: Path) -> Unavailable | None:
+    """Why the Ray of the worker in this folder is down, if the worker knows that."""
+    try:
+        named = json.loads((folder / CLUSTER_FILE).read_bytes())
+        return Unavailable(named["code"], named["message"])
+    except (OSError, ValueError, LookupError, TypeError):
+        return None
+
+
 async def find_machines(folder: Path, worker: Address, threads: int | None) -> list[WorkerMachine]:
     """Of a running worker, without actors and rows. threads: its option, for one without Ray.
 
-    Raises as `check_admission`, and Unavailable(`ray_failed`).
+    Raises as `check_admission`, and Unavailable: `ray_failed`, `address_gone`.
     """
     cluster = read_cluster(folder)
     if cluster is None:
         return [WorkerMachine(socket.gethostname(), "", True, threads or 1)]
-    nodes, name = await _ask_head(*cluster), format_address(worker)
+    if (outage := _read_outage(folder)) is not None:
+        raise outage
+    nodes, name = await ask_head(*cluster), format_address(worker)
     # In the cluster of an operator, the other machines are not this worker's.
     own = [node for node in nodes if node["labels"].get(CONTRIBUTOR_LABEL) == name]
     machines: dict[tuple[str, str], WorkerMachine] = {}
@@ -69,7 +80,8 @@ def count_machines(machines: list[WorkerMachine]) -> tuple[int, int]:
     return len(cores), sum(cores)
 
 
-async def _ask_head(address: str, token_file: Path | None) -> list[dict[str, Any]]:
+async def ask_head(address: str, token_file: Path | None) -> list[dict[str, Any]]:
+    """List the nodes of a cluster. Raises as `check_admission`, and Unavailable(`ray_failed`)."""
     asked = await trio.run_process(
         python_command("compute.cluster.node_table", address),
         stdin=find_token(token_file)[0],

@@ -221,6 +221,15 @@ async def report_return(
         log.warning("cannot tell the chain that this worker is back: %s", fault)
 
 
+async def report_pause(agent: Agent, client: Client, listed: WorkerView) -> bool:
+    """Have the chain take it for stopped, while its process runs. False if its rules cannot."""
+    if listed.condition is not WorkerCondition.STOPPED:
+        if not await _follows(client, COMPUTE_4):
+            return False
+        await _submit(agent, client, ReportWorker(is_running=False))
+    return True
+
+
 async def report_stop(agent: Agent, client: Client) -> None:
     """Tell the chain that the worker is off, so that its parts go to others at once.
 

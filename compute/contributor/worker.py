@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import time
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import trio
@@ -35,10 +36,12 @@ from compute.cluster.raylet import (
     worker_arguments,
 )
 from compute.contributor.agent_socket import open_agent_socket
+from compute.contributor.cluster_state import ClusterState
 from compute.contributor.config import OperatorCluster
 from compute.contributor.enrolment import address_towards, naming_cluster
 from compute.contributor.log.checking import keep_blocks
 from compute.contributor.orders import ProvenOrders
+from compute.contributor.outages import OutageReporter
 from compute.contributor.pool.process import JoinedMachine
 from compute.contributor.registration import (
     register,
@@ -52,12 +55,14 @@ from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.own_cluster import OwnCluster
 from compute.contributor.standalone.running import follow_chain
 from compute.contributor.standalone.unpaid_parts import warn_of_unpaid
+from p2p_aios.errors import Unavailable
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
 from p2p_aios.system.cores import count_cores
 from p2p_aios.system.support import require_linux
 from p2p_aios.system.terminal import join_lines
+from p2p_aios.units import Address
 
 JOINING_SECONDS_MAX: Final = 90.0
 SOCKET: Final = "agent.sock"
@@ -73,11 +78,14 @@ async def work_over_ray(site: RunningSite, cluster: OperatorCluster) -> None:
     """
     require_linux("a Ray cluster", "join with --rpc, and without --address")
     agent, machine = site.agent, _settle_machine(site, cluster)
-    agent.pool.cluster = OwnCluster(cluster.address, cluster.token_file)
+    state = ClusterState(agent.folder, OwnCluster(cluster.address, cluster.token_file))
+    state.add_follower(agent.pool.follow)
     agent.pool.machine = JoinedMachine(machine.node_ip, site.name)
+    find = None if cluster.node_ip else partial(_find_address, cluster.address, site.key.address)
+    raylet = Raylet(machine, worker_arguments(machine, cluster.address, site.name), "raylet", find)
     try:
         with naming_cluster(agent.folder, cluster.address, cluster.token_file):
-            await _run(site, machine, cluster.address)
+            await _run(site, raylet, state)
     finally:
         warn_of_unpaid(agent)
         agent.pool.close()
@@ -103,16 +111,26 @@ def _settle_machine(site: RunningSite, cluster: OperatorCluster) -> RayletConfig
     )
 
 
-async def _run(site: RunningSite, machine: RayletConfig, address: str) -> None:
+def _find_address(head: str, contributor: Address, _last: str) -> str | None:
+    try:
+        return address_towards(head, contributor)
+    except Unavailable:
+        return None
+
+
+async def _run(site: RunningSite, raylet: Raylet, state: ClusterState) -> None:
     agent, has_joined = site.agent, trio.Event()
-    raylet = Raylet(machine, worker_arguments(machine, address, site.name), watched="raylet")
+    machine, address = raylet.config, state.cluster.address
+    head = HeadContact(address, machine.token_file, state.note_down)
 
     async def join() -> None:
-        begun_s = time.monotonic()
-        await _join(machine, address, site.name)
+        begun_s, node_ip = time.monotonic(), raylet.config.node_ip
+        await _join(raylet.config, address, site.name)
+        agent.pool.machine = JoinedMachine(node_ip, site.name)
+        state.note_up(state.cluster)
         has_joined.set()
         seconds = time.monotonic() - begun_s
-        text = f"joined {address} as {machine.node_ip} after {seconds:.1f} s"
+        text = f"joined {address} as {node_ip} after {seconds:.1f} s"
         figures = {"address": site.name, "seconds": round(seconds, 3)}
         site.tell(ProgressEvent("joined", join_lines(text, describe_exposure()), figures))
 
@@ -120,7 +138,7 @@ async def _run(site: RunningSite, machine: RayletConfig, address: str) -> None:
         if site.origins:
             await site.load_data(nursery)
         if site.config.is_registered:
-            nursery.start_soon(_register, site, machine.cpus, has_joined)
+            nursery.start_soon(_register, site, state, machine.cpus, has_joined)
         if site.config.checks_orders:
             nursery.start_soon(keep_blocks, agent.log, agent.address, site.orders.connect)
             if site.config.batches:
@@ -128,7 +146,7 @@ async def _run(site: RunningSite, machine: RayletConfig, address: str) -> None:
         if site.config.batches:
             nursery.start_soon(_follow_rpc, site, machine, has_joined)
         async with open_agent_socket(default_answers(agent), machine.folder / SOCKET):
-            await supervise_raylet(raylet, HeadContact(address, machine.token_file).wait, join)
+            await supervise_raylet(raylet, head.wait, join, state.note_down)
 
 
 async def _follow_rpc(site: RunningSite, machine: RayletConfig, has_joined: trio.Event) -> None:
@@ -172,7 +190,9 @@ async def _join(config: RayletConfig, address: str, name: str) -> None:
         pause_s = min(2 * pause_s, PAUSE_S_MAX)
 
 
-async def _register(site: RunningSite, cores: int, has_joined: trio.Event) -> None:
+async def _register(
+    site: RunningSite, state: ClusterState, cores: int, has_joined: trio.Event
+) -> None:
     # A registered worker can get work immediately. So first the actor must answer, and the agent
     # must be able to check orders.
     await has_joined.wait()
@@ -186,6 +206,7 @@ async def _register(site: RunningSite, cores: int, has_joined: trio.Event) -> No
         site.tell_registered(await register(agent, client, offer))
         try:
             await withdraw_studies(agent, client)
-            await watch_place(agent, client, offer.bases, offer.price_min)
+            watch = partial(watch_place, agent, client, offer.bases, offer.price_min)
+            await OutageReporter(agent, state).around(client, watch)
         finally:
             await report_stop(agent, client)

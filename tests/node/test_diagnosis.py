@@ -9,6 +9,7 @@ import pytest
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.activation.queries import ChaptersView, ChapterVote
+from p2p_aios.node.config import ComputeSection, NetworkSection, NodeConfig, RpcSection
 from p2p_aios.node.diagnosis import abilities
 from p2p_aios.node.diagnosis.problems import REPEAT_FATAL_S, Problems
 from p2p_aios.node.diagnosis.progress import ChainProgress, check_progress
@@ -81,6 +82,21 @@ def test_missing_abilities_are_told(tmp_path, monkeypatch):
     usage = shutil.disk_usage(tmp_path)._replace(free=1 << 20)
     monkeypatch.setattr(abilities.shutil, "disk_usage", lambda _: usage)
     assert codes(abilities.check_space(tmp_path)) == ["disk_low"]
+
+
+def test_an_address_that_the_machine_has_lost_is_named():
+    config = NodeConfig(None, NetworkSection("/ip4/0.0.0.0/tcp/9645"), RpcSection("localhost:1"))
+    assert codes(abilities.check_addresses(config)) == []
+    compute = ComputeSection(node_ip="192.0.2.7")
+    moved = NodeConfig(
+        None, NetworkSection("/ip4/192.0.2.7/tcp/1"), RpcSection("192.0.2.7:2"), compute
+    )
+    (gone,) = abilities.check_addresses(moved)
+    assert (gone.code, gone.is_fatal) == ("address_gone", False)
+    assert gone.message == (
+        "this machine no longer has the address 192.0.2.7, which is named in rpc.listen and "
+        "network.listen and compute.node_ip"
+    )
 
 
 def test_a_problem_is_logged_at_its_beginning_now_and_then_and_at_its_end(caplog):

@@ -90,7 +90,7 @@ class PartOutcomes:
             log.warning("%s: taken back, because this worker has lost its bond", name)
         elif await self._has_declined(job, orders):
             log.debug("%s: the chain has its hand-back", name)
-        elif self._worker in job.missed or height >= given.deadline:
+        elif height >= given.deadline:
             log.warning("%s: missed its window of %d blocks", name, job.order.window_blocks)
         else:
             log.info("%s: taken back before the end of its window", name)

@@ -59,6 +59,7 @@ class WorkPool:
         self.brought_mib = consent.bases.brought_mib
         self.cluster: OwnCluster | None = None
         self.machine: JoinedMachine | None = None
+        self._outage: Unavailable | None = None
         self.store = TrainingStore(folder)
         self.store.show_running(())
         self._lock = Lock()
@@ -92,9 +93,14 @@ class WorkPool:
     def begin(self, method: str, *arguments: object) -> Future[bytes]:
         """Call a method of the `PoolChild`.
 
-        It fails as that does, or with Unavailable: `job_failed`, `ray_failed`, `head_unreachable`.
+        It fails as that does, or with Unavailable: `job_failed`, `ray_failed`, `head_unreachable`,
+        `address_gone`.
         """
         with self._lock:
+            if self._outage is not None:
+                refused = Future[bytes]()
+                refused.set_exception(self._outage.again())
+                return refused
             self._dropped_s = {call: s for call, s in self._dropped_s.items() if not call.done()}
             if any(time.monotonic() > s + DROPPING_S_MAX for s in self._dropped_s.values()):
                 self.close()
@@ -111,6 +117,13 @@ class WorkPool:
                 self._dropped_s[call] = time.monotonic()
                 self._calls.drop(call)
 
+    def follow(self, cluster: "OwnCluster", outage: Unavailable | None) -> None:
+        """Use this cluster from now on. During an outage, all calls fail with its cause."""
+        with self._lock:
+            self.cluster, self._outage = cluster, outage
+            if outage is not None:
+                self.close()  # A driver cannot join again, and may wait long for its lost head.
+
     def close(self) -> None:
         """End the child and its actors."""
         self._dropped_s = {}
@@ -119,6 +132,8 @@ class WorkPool:
             self.store.show_running(())
 
     def _explain_end(self, code: int | None) -> Unavailable:
+        if (outage := self._outage) is not None:
+            return outage.again()
         if code != -signal.SIGKILL and (cluster := self.cluster) is not None:
             head = f"the Ray head at {cluster.address}"
             if not is_listening(cluster.address):

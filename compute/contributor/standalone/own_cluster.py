@@ -16,7 +16,7 @@ from itertools import chain, islice
 from multiprocessing.connection import Connection
 from pathlib import Path
 from threading import Lock
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import cloudpickle
 import trio
@@ -26,6 +26,9 @@ from compute.cluster.joining import join_cluster
 from compute.contributor.piped_child import POLL_S, PipedChild
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.types.gateway import error_of, failure_of
+
+if TYPE_CHECKING:
+    from compute.contributor.cluster_state import ClusterState
 
 JOINING_S_MAX: Final = 90.0
 WINDOW_CALLS: Final = 16
@@ -48,12 +51,8 @@ class ClusterRunner:
     """A `WorkRunner`, at which threads take turns. After a failure it starts another driver."""
 
     def __init__(self, cluster: OwnCluster, device: str) -> None:
-        self._address = cluster.address
-        self._arguments = (
-            cluster.address,
-            cluster.token_file or "",
-            int(device.startswith("cuda")),
-        )
+        self._cluster, self._gpus = cluster, int(device.startswith("cuda"))
+        self._outage: Unavailable | None = None
         self._driver: PipedChild | None = None
         self._turn = Lock()
 
@@ -71,6 +70,12 @@ class ClusterRunner:
                 results = self._run(work, chain([first], islice(calls, WINDOW_CALLS - 1)))
             yield from results
 
+    def follow(self, cluster: OwnCluster, outage: Unavailable | None) -> None:
+        """Use this cluster from now on. During an outage, all calls raise its cause."""
+        self._cluster, self._outage = cluster, outage
+        if outage is not None:
+            self.close()
+
     def _run(self, work: bytes, calls: Iterable[tuple[Any, ...]]) -> list[Any]:
         try:
             driver = self.connect()
@@ -86,19 +91,24 @@ class ClusterRunner:
             self.close()
             if isinstance(error, Unavailable):
                 raise
-            if not is_listening(self._address):
-                raise _failed(f"its head at {self._address} has stopped") from None
+            if (outage := self._outage) is not None:
+                raise _failed(outage.message) from None
+            if not is_listening(address := self._cluster.address):
+                raise _failed(f"its head at {address} has stopped") from None
             raise _failed("its driver has ended, as it does when Ray restarts") from None
 
     def connect(self) -> PipedChild:
-        if self._driver is None:
-            self._driver = PipedChild(__name__, *self._arguments)
+        if (outage := self._outage) is not None:
+            raise _failed(outage.message)
+        if (driver := self._driver) is None:
+            address, token_file = self._cluster.address, self._cluster.token_file or ""
+            driver = self._driver = PipedChild(__name__, address, token_file, self._gpus)
             try:
-                _receive(self._driver)
+                _receive(driver)
             except Invalid as fault:
                 self.close()
                 raise _failed(fault) from None  # no submitter is told about this
-        return self._driver
+        return driver
 
     def close(self) -> None:
         driver, self._driver = self._driver, None
@@ -107,9 +117,10 @@ class ClusterRunner:
 
 
 @asynccontextmanager
-async def open_runner(cluster: OwnCluster, device: str) -> AsyncIterator[ClusterRunner]:
+async def open_runner(state: "ClusterState", device: str) -> AsyncIterator[ClusterRunner]:
     """Raises Unavailable: `head_unreachable`, `ray_token_missing`, `ray_failed`."""
-    with closing(ClusterRunner(cluster, device)) as runner:
+    with closing(ClusterRunner(state.cluster, device)) as runner:
+        state.add_follower(runner.follow)
         with trio.move_on_after(JOINING_S_MAX) as joining:
             # A first piece of work shows that the cluster can run AIOS, and loads its modules.
             await trio.to_thread.run_sync(
@@ -119,7 +130,7 @@ async def open_runner(cluster: OwnCluster, device: str) -> AsyncIterator[Cluster
             )
         if joining.cancelled_caught:
             raise Unavailable(
-                "ray_failed", f"no machine of {cluster.address} has a free processor or GPU"
+                "ray_failed", f"no machine of {state.cluster.address} has a free processor or GPU"
             )
         yield runner
 

@@ -9,12 +9,15 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 import trio
 
 from compute.contributor.agent import Agent
+from compute.contributor.cluster_state import ClusterState
 from compute.contributor.machines import count_machines, find_machines
+from compute.contributor.outages import OutageReporter
 from compute.contributor.pool.process import BatchConsent
 from compute.contributor.registration import (
     DISPLACED,
@@ -44,11 +47,16 @@ class PlaceKeeper:
     """The place of one agent as a worker."""
 
     def __init__(
-        self, agent: Agent, contact: NodeContact, registered: Callable[[Amount], None]
+        self,
+        agent: Agent,
+        contact: NodeContact,
+        cluster: ClusterState | None,
+        registered: Callable[[Amount], None],
     ) -> None:
         """registered: is called once, with the bond."""
         self._agent = agent
         self._contact = contact
+        self._outages = OutageReporter(agent, cluster)
         self._registered = registered
         self._offer: WorkerOffer | None = None
         self._batches: BatchConsent | None = None
@@ -64,6 +72,9 @@ class PlaceKeeper:
     async def keep(self, client: Client) -> None:
         """Raises as `try_register`, except while it waits for coins or admission."""
         await self._ready.wait()
+        await self._outages.around(client, partial(self._keep_registered, client))
+
+    async def _keep_registered(self, client: Client) -> None:
         told = ""
         while not self._contact.is_established:
             try:

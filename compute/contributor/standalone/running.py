@@ -5,9 +5,11 @@ from contextlib import AsyncExitStack
 
 import trio
 
+from compute.cluster.environment import parse_host_port
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.approval.limits import check_limits
 from compute.contributor.approval.tasks import TaskRequests
+from compute.contributor.cluster_state import ClusterState
 from compute.contributor.config import OwnHead
 from compute.contributor.data.origin import DataOrigin, has_images
 from compute.contributor.log.checking import keep_blocks
@@ -31,6 +33,7 @@ from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.names import keep_names
+from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount
 
@@ -42,16 +45,18 @@ async def work_over_rpc(site: RunningSite, cluster: OwnCluster | OwnHead | None)
     `open_cluster` and `SiteOpening.open`.
     """
     site.agent.desk.give_partners(site.policy.consent.partners or ())
-    async with open_cluster(cluster, site.agent.folder, site.source.url, site.tell) as coming:
+    folder, source = site.agent.folder, site.source
+    async with open_cluster(cluster, folder, source.url, site.tell, source.others) as coming:
         await _run(site, coming)
 
 
 async def _run(site: RunningSite, coming: ComingCluster) -> None:
     agent, policy, origins = site.agent, site.policy, site.origins
     contact = NodeContact(site.source, site.key)
-    agent.pool.cluster = coming.cluster
+    if coming.state is not None:
+        coming.state.add_follower(agent.pool.follow)
     limits = agent.gate and check_limits(agent.folder, origins, policy.studies.rules)
-    place = PlaceKeeper(agent, contact, site.tell_registered)
+    place = PlaceKeeper(agent, contact, coming.state, site.tell_registered)
     is_worker = bool(policy.kinds)
     keep = place.keep if is_worker and site.config.is_registered else None
 
@@ -59,13 +64,15 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
         if not is_worker:
             site.tell_registered(Amount(0))
 
-    studies = SiteOpening(site.key, policy, origins, agent.folder, coming.cluster, offered)
+    studies = SiteOpening(site.key, policy, origins, agent.folder, coming.state, offered)
     tasks = TaskRequests(agent, agent.gate) if agent.gate and JobKind.TRAIN in agent.kinds else None
     presence = PresenceKeeper(site.key, origins, agent.folder, policy.needs_approval)
 
     async def attend(visit: NodeVisit) -> None:
         async with open_tasks() as errands:
             errands.start_soon(presence.errand.run, visit)
+            if coming.state is not None:
+                errands.start_soon(_leave_with_address, coming.state)
             if tasks is not None:
                 errands.start_soon(tasks.attend, visit)
             await studies.attend(visit)
@@ -92,8 +99,8 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
             limits.keep(agent.folder)
         if not is_worker:
             await trio.sleep_forever()
-        if coming.cluster is not None:
-            opening = open_runner(coming.cluster, policy.consent.device)
+        if coming.state is not None:
+            opening = open_runner(coming.state, policy.consent.device)
             _use_runner(agent, await stack.enter_async_context(opening))
         is_for_studies = policy.studies.kinds and any(has_images(o.place) for o in origins)
         if len(origins) != 1 or policy.needs_approval or is_for_studies:
@@ -106,6 +113,20 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
         if site.config.is_registered:
             await place.begin(await site.make_ready(), policy.batches)
         await trio.sleep_forever()
+
+
+async def _leave_with_address(state: ClusterState) -> None:
+    """Raise Unavailable(`address_gone`) when this machine loses the address of its head.
+
+    The connections to the node are lost too, but would only show that by a long silence.
+    """
+    while True:
+        host, _ = parse_host_port(state.cluster.address)
+        was_here = not is_address_gone(host)
+        with state.until_change():
+            await trio.sleep_forever()
+        if was_here and is_address_gone(host):
+            raise Unavailable("address_gone", describe_gone(host))
 
 
 def _leave_unread(agent: Agent, origins: tuple[DataOrigin, ...], policy: Policy) -> None:

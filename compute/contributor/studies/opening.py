@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 import trio
 
 from compute.contributor.agent import Policy
+from compute.contributor.cluster_state import ClusterState
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.standalone.errands import NodeVisit
-from compute.contributor.standalone.own_cluster import OwnCluster, open_runner
+from compute.contributor.standalone.own_cluster import open_runner
 from compute.contributor.studies.journal import list_journals
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.studies.records import SITE_OFFERS
@@ -27,7 +28,7 @@ class SiteOpening:
     policy: Policy
     origins: tuple[DataOrigin, ...]
     folder: Path
-    cluster: OwnCluster | None
+    cluster: ClusterState | None
     offered: Callable[[], None]
     _checked: trio.Event = field(default_factory=trio.Event)
 

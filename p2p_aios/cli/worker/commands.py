@@ -154,8 +154,8 @@ def head(
     folder = ray_folder or short_folder(token_file.absolute().parent / f"head-{address}")
     config = cluster.HeadConfig(address, token_file, folder, log_file, cpus, dashboard_port)
 
-    def ready(seconds: float) -> None:
-        print_event(cluster.describe_head(config, seconds, "ready", "--address"))
+    def ready(running: cluster.HeadConfig, seconds: float) -> None:
+        print_event(cluster.describe_head(running, seconds, "ready", "--address"))
 
     log_to_stderr()
     trio.run(cluster.run_until_signalled, partial(cluster.serve_head, config, ready))
@@ -193,7 +193,7 @@ def attach(
     folder = ray_folder or short_folder(Path(f"attached-{os.getpid()}"))
     log_to_stderr()
     config = RayletConfig(folder, place, token_file, log_file, cores)
-    trio.run(run_attached, config, address, print_event)
+    trio.run(partial(run_attached, config, address, print_event, may_move=not node_ip))
 
 
 if __name__ == "__main__":

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.network.identity import format_peer
+from p2p_aios.network.scopes import split_address
 from p2p_aios.node.diagnosis.problems import name_some
+from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.views import NodeProblem
@@ -104,6 +106,24 @@ def check_scoring(codes: Iterable[str]) -> Iterator[NodeProblem]:
         message = f"the validator could not score the rounds of a task: {', '.join(own)}"
         yield NodeProblem(
             "rounds_unscored", message, False, "; ".join(map(UNSCORED.__getitem__, own))
+        )
+
+
+def check_addresses(config: "NodeConfig") -> Iterator[NodeProblem]:
+    """The addresses in a node's file never change by themselves, so a lost one is named."""
+    named = {"rpc.listen": config.rpc.address[0]}
+    if listen := split_address(config.network.listen):
+        named["network.listen"] = listen.host
+    if config.compute is not None and config.compute.node_ip is not None:
+        named["compute.node_ip"] = config.compute.node_ip
+    gone = {key: host for key, host in named.items() if is_address_gone(host)}
+    if gone:
+        yield NodeProblem(
+            "address_gone",
+            f"{describe_gone(' or '.join(dict.fromkeys(gone.values())))}, which is named in "
+            + " and ".join(gone),
+            False,
+            "give it back, or correct the node's file and restart; for a testnet, use --host",
         )
 
 

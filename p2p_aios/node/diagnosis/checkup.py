@@ -132,6 +132,7 @@ class Checkup:
     def _check_work(self) -> Iterator[NodeProblem]:
         parts, now_s = self._parts, trio.current_time()
         yield from abilities.check_space(self._config.node.data)
+        yield from abilities.check_addresses(self._config)
         if parts.gateway is None or parts.gateway.status().is_up:
             self._ray_up_s = now_s
         elif now_s - self._ray_up_s >= RAY_AWAY_S:

@@ -98,7 +98,7 @@ async def test_a_worker_starts_real_ray_to_which_its_machines_come_back(tmp_path
     with ExitStack() as stack:
         async with open_cluster(wish, tmp_path, "http://127.0.0.1:9") as first:
             await first.wait()
-            address, token = first.cluster.address, first.cluster.token_file
+            address, token = first.state.cluster.address, first.state.cluster.token_file
             named = json.loads((tmp_path / "cluster.json").read_text())
             assert named == {"address": address, "token_file": str(token)}
             attach = (*WORKER, "attach", address, "--token-file", copy, "--cpus", "3")
@@ -126,7 +126,7 @@ async def test_a_worker_starts_real_ray_to_which_its_machines_come_back(tmp_path
         assert not (tmp_path / "cluster.json").exists()
         until(f"the head at {address} has stopped")
         async with open_cluster(wish, tmp_path, "http://127.0.0.1:9") as second:
-            assert second.cluster == first.cluster
+            assert second.state.cluster == first.state.cluster
             await trio.to_thread.run_sync(until, "joined")
 
 
