@@ -5,9 +5,10 @@ The messages of rows become a part of the output, so they name no path.
 
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
+from tempfile import TemporaryFile
 from typing import Final
 
 import numpy as np
@@ -27,24 +28,29 @@ from compute.batch.blocks import (
 )
 from compute.batch.broken_texts import BROKEN_TEXTS, find_broken_texts
 from compute.batch.column_rows import ColumnRows, copy_cells
+from compute.batch.kept import KeptCells, KeptReader
 from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
-from compute.batch.shard_files import has_shards
+from compute.batch.shard_files import has_shards, list_shards
 from compute.batch.shards import list_row_folders, open_cells, require_columns
-from compute.batch.table_parts import BROKEN
+from compute.batch.table_parts import BROKEN, open_marked
 from compute.exact.pixels import Pixels
 from compute.export.image_rows import FILE_COLUMN, ImageReader, ImageUse, find_paths, named_images
-from compute.features.api import TableColumns, naming_cell
+from compute.features.api import TableColumns, is_read_by_type, naming_cell
 from compute.features.cells import as_text
 from compute.images.formats import ReaderVersion
 from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
+from p2p_aios.tables.dataset import MANIFEST
+from p2p_aios.tables.formats import unpacked_name
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
 
 CELLS_AT_ONCE: Final = 1 << 21
+_STORED: Final = " stored "
+"""Before the key of a kept column, in a slice. No column of a file begins with a blank."""
 _Asked = Iterable[bytes | RowError]
 _EncodePixels = Callable[[Pixels], bytes | RowError]
 _NO_OBJECTS: Final = (
@@ -70,6 +76,10 @@ class OpenedTable:
     kept: list[str]
     """The columns that go to the output."""
     notes: list[str]
+    stored: KeptCells | None = None
+    """The kept columns as their files have them."""
+    reads_types: bool = True
+    """As in `TablePurpose`."""
 
     def slice(
         self, scanned: ScannedTable, names: list[str], rows_max: int, *, is_coded: bool = False
@@ -78,17 +88,24 @@ class OpenedTable:
 
         is_coded: they may come as dictionaries, for `map_values`.
         """
-        coded = set(names) - set(self.kept) if is_coded else ()
-        names = [*names, *self.kept]
-        require_columns(self.cells, names)
+        stored = self.stored.read() if self.stored else KeptReader(frozenset(), iter(()))
+        needed = [*names, *self.kept]
+        require_columns(self.cells, needed)
+        retyped = [name for name in self.kept if column_key(name) not in stored.keys]
+        coded = set(names) - set(retyped) if is_coded else ()
+        names = [*names, *retyped]
         self.notes.extend(note for name, note in scanned.doubts.items() if name in names)
-        step = min(rows_max, 1 + CELLS_AT_ONCE // (len(names) + 16))
+        step = min(rows_max, 1 + CELLS_AT_ONCE // (len(needed) + 16))
         for part in scanned.source.read():
             for start in range(0, len(part), step):
                 rows = part.slice(start, step)
                 typed = scanned.convert(rows, [*names, BROKEN], coded)
                 if BROKEN_TEXTS in rows.column_names:
-                    typed = typed.append_column(BROKEN_TEXTS, [find_broken_texts(rows, names)])
+                    typed = typed.append_column(BROKEN_TEXTS, [find_broken_texts(rows, needed)])
+                if stored.keys:
+                    kept = stored.take(len(rows))
+                    for key in kept.column_names:
+                        typed = typed.append_column(_STORED + key, kept[key])
                 yield typed
 
     def scan(self, must_be_clear: Callable[[str], bool], codes: Sequence[str]) -> ScannedTable:
@@ -133,14 +150,21 @@ class TableInput:
     @contextmanager
     def open(self) -> Iterator[OpenedTable]:
         """Open it as a table."""
-        with open_cells(self.path, self.options.table, self.notes, self.purpose) as cells:
+        options, reads_types, stored = self.options, self.purpose.reads_types, None
+        with ExitStack() as stack:
+            if options.keep and reads_types:
+                file = stack.enter_context(TemporaryFile(prefix="aios-kept-"))
+                stored = KeptCells(options.keep, file)
+            opening = open_cells(self.path, options.table, self.notes, self.purpose, stored)
+            cells = stack.enter_context(opening)
             with named_pass("finding the columns"):
                 names = dict.fromkeys(cells.names or _list_columns(cells), ())
             if not names:
                 why = _NO_OBJECTS if any(cells.read()) else "it is empty"
                 raise faults.malformed(self.path, why)
             header = pa.table(names)
-            yield OpenedTable(cells, header, _find_columns(header, *self.options.keep), self.notes)
+            kept = _find_columns(header, *options.keep)
+            yield OpenedTable(cells, header, kept, self.notes, stored, reads_types)
 
     def read_text(self, verb: str = "read", done: str = "read") -> Questions:
         """Read the column of `--text` as rows `{"text": …}`. The two words are for messages."""
@@ -201,6 +225,20 @@ class TableInput:
         return _find_columns(header, named or "text")[0]
 
 
+def has_types_to_keep(path: Path, options: ReadingOptions) -> bool:
+    """Tell whether `TablePurpose.reads_types` may change an output. Raises as `open_marked`."""
+    if has_shards(path):
+        endings = {unpacked_name(it.name).suffix.lower() for it in list_shards(path).files}
+        return not endings <= {".csv", ".tsv", *(() if options.keep else (".json", ".jsonl"))}
+    if path.is_dir():
+        return (path / MANIFEST).exists()
+    with open_marked(path, options.table, [], TablePurpose()) as table:
+        if table.is_written or options.keep:
+            return not table.is_written
+        first = next(table.read(), pa.table({}))
+    return any(map(is_read_by_type, first.schema.types))
+
+
 def _encode_images(reader: ImageReader, encode: _EncodePixels, cells: Iterable[str]) -> _Asked:
     """One at a time, so that memory stays flat."""
     for read in map(reader.read_pixels, cells):
@@ -234,8 +272,11 @@ def _find_columns(header: pa.Table, *names: str) -> list[str]:
 
 
 def _gather(part: pa.Table, asked: _Asked, kept: list[str], rows_max: int) -> Questions:
-    rows = zip(_mark_broken(part, asked), *_kept_columns(part, kept), strict=True)
-    return gather_rows(((question, tuple(cells)) for question, *cells in rows), rows_max)
+    columns, start = _kept_columns(part, kept), 0
+    for block in gather_rows(((question, ()) for question in _mark_broken(part, asked)), rows_max):
+        slices = (pa.chunked_array([column.slice(start, len(block))]) for column in columns)
+        yield replace(block, kept=[*map(copy_cells, slices)])
+        start += len(block)
 
 
 def _mark_broken(part: pa.Table, asked: _Asked) -> _Asked:
@@ -254,7 +295,11 @@ def _find_broken(part: pa.Table) -> dict[int, RowError]:
 
 
 def _kept_columns(part: pa.Table, names: list[str]) -> list[pa.Array]:
-    return [
-        copy_cells(cell_texts(column).cast(pa.string()) if is_text(column.type) else column)
-        for column in map(part.column, names)
-    ]
+    columns = []
+    for name in names:
+        if (stored := _STORED + column_key(name)) in part.column_names:
+            column = part[stored]
+        elif is_text((column := part[name]).type):
+            column = cell_texts(column).cast(pa.string())
+        columns.append(copy_cells(column))
+    return columns

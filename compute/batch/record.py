@@ -25,6 +25,8 @@ class RequestReader(IntEnum):
     SECOND = 2
     """A line has up to 2,048 texts, which stay as they are. A chat may have refusals and legacy
     calls, and its answer has the remark `schema_narrowed`. Tables are read with `keeps_apart`."""
+    THIRD = 3
+    """Tables are read with `reads_types`. A label and the kept columns keep their types."""
 
 
 @dataclass(frozen=True, slots=True)

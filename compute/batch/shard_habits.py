@@ -2,7 +2,7 @@
 
 The reader of tables gives a column one type and one notation. So where shards differ, a decimal
 comma becomes a point, 31.12.2024 becomes 2024-12-31, and values of several types become texts, as
-in one CSV file. Shards that agree stay as they are.
+in one CSV file. Durations get one unit. Shards that agree stay as they are.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -23,6 +23,7 @@ from p2p_aios.tables.notations import grouped_number, matches, plain_numbers
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import is_number
 from p2p_aios.tables.texts import cell_texts
+from p2p_aios.tables.times import finest_duration, plain_times
 
 ShardNumbers = NDArray[np.int64]
 """For each row of a part, the place of its shard."""
@@ -58,8 +59,19 @@ class _SeenColumn:
 class ShardHabits:
     """It looks at all parts, then settles, and then rewrites them."""
 
-    def __init__(self, names: Sequence[str], options: TableOptions, texts: Collection[str]) -> None:
-        """names: of the shards. texts: `column_key`s of columns whose texts stay as they are."""
+    def __init__(
+        self,
+        names: Sequence[str],
+        options: TableOptions,
+        texts: Collection[str],
+        *,
+        reads_types: bool = True,
+    ) -> None:
+        """names: of the shards. texts: `column_key`s of columns whose texts stay as they are.
+
+        reads_types: as in `TablePurpose`.
+        """
+        self._reads_types = reads_types
         self._names, self._options, self._texts = names, options, texts
         self._columns: dict[str, _SeenColumn] = {}
         self._commas: dict[str, NDArray[np.bool_]] = {}
@@ -121,7 +133,7 @@ class ShardHabits:
                 if name in self._columns and len(self._columns[name].types) > 1:
                     columns[name] = pa.nulls(len(column))
                     with self._noting_fault(name):
-                        columns[name] = cell_texts(column).cast(pa.string())
+                        columns[name] = self._join_types(column, self._columns[name].types)
             elif name in self._dates:
                 columns[name] = _write_dates(self._bare(column), self._dates[name][shards])
             elif name in self._commas:
@@ -130,6 +142,16 @@ class ShardHabits:
                 points = plain_numbers(",", texts)
                 columns[name] = pc.if_else(is_other.fill_null(False), points, column)
         return pa.table(columns)
+
+    def _join_types(self, column: pa.ChunkedArray, types: set[pa.DataType]) -> pa.ChunkedArray:
+        """Durations get the finest of their units, and all else becomes text."""
+        if self._reads_types and (finest := finest_duration(types)):
+            try:
+                return column.cast(finest)
+            except pa.ArrowException:
+                why = f"a duration of a shard is too long for {finest}, which another shard has"
+                raise Invalid("value_unfit", why) from None
+        return cell_texts(plain_times(column) if self._reads_types else column).cast(pa.string())
 
     @contextmanager
     def _noting_fault(self, name: str) -> Iterator[None]:
@@ -179,6 +201,8 @@ class ShardHabits:
 
     def _classify(self, column: pa.ChunkedArray) -> NDArray[np.uint8]:
         """(rows,), the kind of each cell, or 0 for a missing one."""
+        if self._reads_types and pa.types.is_duration(column.type):
+            column = plain_times(column)
         if (kind := column.type) != pa.string():
             sign = _DATE if pa.types.is_temporal(kind) else _WHOLE if is_number(kind) else _WORD
             sign = _POINT if pa.types.is_floating(kind) or pa.types.is_decimal(kind) else sign

@@ -8,6 +8,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import repeat
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
@@ -18,6 +19,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.batch.broken_texts import BROKEN_TEXTS
+from compute.batch.kept import KeptCells
 from compute.batch.progress import named_pass, share_between, tell_share
 from compute.batch.shard_files import ARROW_ENDINGS, ShardFile, ShardList, has_shards, list_shards
 from compute.batch.shard_habits import ShardHabits, ShardNumbers
@@ -35,6 +37,7 @@ from p2p_aios.tables.reader import PANDAS_INDEX, TablePurpose, plain_column
 from p2p_aios.tables.s3 import is_s3
 from p2p_aios.tables.scanning import UntypedTable
 from p2p_aios.tables.texts import cell_texts
+from p2p_aios.tables.times import with_periods
 
 JOINED_BYTES: Final = 4 << 20
 JOINED_PARTS_MAX: Final = 256
@@ -73,16 +76,24 @@ class ShardedTable(UntypedTable):
 
 @contextmanager
 def open_cells(
-    path: Path, options: TableOptions, notes: list[str], purpose: TablePurpose
+    path: Path,
+    options: TableOptions,
+    notes: list[str],
+    purpose: TablePurpose,
+    kept: KeptCells | None = None,
 ) -> Iterator[UntypedTable]:
-    """Open a table or shards. Raises as `open_marked`."""
+    """Open a table or shards. kept: gets the rows, if they have types. Raises as `open_marked`."""
     if not has_shards(path):
         with open_marked(path, options, notes, purpose) as table:
+            if kept and not table.is_written:
+                with named_pass("copying the kept columns"):
+                    for part in table.read():
+                        kept.add(part, is_written=False)
             yield table
         return
     with TemporaryFile(prefix="aios-shards-", buffering=0) as file:
         with named_pass("checking the shards"):
-            table = _JoinedShards(list_shards(path), options, purpose, file).join(notes)
+            table = _JoinedShards(list_shards(path), options, purpose, file, kept).join(notes)
         yield table
 
 
@@ -158,11 +169,18 @@ class _ShardColumns:
 
 class _JoinedShards:
     def __init__(
-        self, shards: ShardList, options: TableOptions, purpose: TablePurpose, file: IO[bytes]
+        self,
+        shards: ShardList,
+        options: TableOptions,
+        purpose: TablePurpose,
+        file: IO[bytes],
+        kept: KeptCells | None,
     ) -> None:
+        self._kept = kept
         self._shards, self._options, self._purpose, self._file = shards, options, purpose, file
         texts = {*map(column_key, options.text), *purpose.texts, *purpose.codes}
-        self._habits = ShardHabits([shard.name for shard in shards.files], options, texts)
+        names = [shard.name for shard in shards.files]
+        self._habits = ShardHabits(names, options, texts, reads_types=purpose.reads_types)
         self._columns = _ShardColumns()
         self._separators: dict[int, str] = {}
         self._rows = [0] * len(shards.files)
@@ -208,6 +226,8 @@ class _JoinedShards:
             return
         with self._open_shard(number, path, notes) as cells:
             for part in cells.read():
+                if self._kept:
+                    self._kept.add(part, is_written=cells.is_written)
                 columns = self._name_cells(part, shard)
                 for name, column in columns.items():
                     filled[name] = filled.get(name, 0) + len(column) - column.null_count
@@ -228,7 +248,8 @@ class _JoinedShards:
         options, is_first = self._options, not self._separators
         if path.suffix.lower() in ARROW_ENDINGS:
             with watch_file(path):
-                yield UntypedTable(path, lambda: _read_arrow(path, options), TableOptions())
+                read = partial(_read_arrow, path, options, self._purpose)
+                yield UntypedTable(path, read, TableOptions())
             return
         with open_marked(
             path,
@@ -284,6 +305,7 @@ class _JoinedShards:
             tell_share(done / len(self._stored))
             self._file.seek(start)
             part = pa.ipc.open_stream(self._file.read(size)).read_all()
+            part = with_periods(part)
             part, own = self._habits.rewrite(part, _number_rows(runs)), set(part.column_names)
             gaps = pa.nulls(len(part))
             columns = {name: part[name] if name in own else gaps for name in names}
@@ -294,7 +316,7 @@ def _number_rows(runs: Sequence[tuple[int, int]]) -> ShardNumbers:
     return np.repeat([number for number, _ in runs], [rows for _, rows in runs])
 
 
-def _read_arrow(path: Path, options: TableOptions) -> Iterator[pa.Table]:
+def _read_arrow(path: Path, options: TableOptions, purpose: TablePurpose) -> Iterator[pa.Table]:
     """Read Arrow's stream, as Hugging Face's `save_to_disk` writes it, or its file (Feather)."""
     with path.open("rb") as file:
         try:
@@ -304,7 +326,7 @@ def _read_arrow(path: Path, options: TableOptions) -> Iterator[pa.Table]:
             else:
                 batches = pa.ipc.open_stream(file)
             for batch in batches:
-                yield mark_typed(path, options, pa.Table.from_batches([batch]))
+                yield mark_typed(path, options, purpose, pa.Table.from_batches([batch]))
         except pa.ArrowNotImplementedError:
             why = "it has a type that Arrow lacks, such as Int128 of Polars: save it as Parquet"
             raise faults.malformed(path, why) from None

@@ -30,6 +30,7 @@ from p2p_aios.tables.parquet import ParquetParts
 from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.rows import check_total, find_headers, only_values
 from p2p_aios.tables.scanning import UntypedTable
+from p2p_aios.tables.times import with_periods
 from p2p_aios.tables.unpacking import PlainFile
 
 BROKEN: Final = ""
@@ -76,11 +77,18 @@ def open_marked(
     ) -> UntypedTable:
         rows = partial(_written_rows, keeps_last) if is_written else _typed_rows
         own = replace(options, separator=separator)
-        return UntypedTable(path, lambda: rows(path, options, read()), own, keeps_apart=keeps_apart)
+        return UntypedTable(
+            path,
+            lambda: rows(path, options, read()),
+            own,
+            None,
+            is_written,
+            keeps_apart=keeps_apart,
+        )
 
     if path.is_dir():
-        cells = load_dataset(path, options.sheet)
-        yield table(lambda: iter([(cells.table, [])]))
+        whole = load_dataset(path, options.sheet).table
+        yield table(lambda: iter([(with_periods(whole) if purpose.reads_types else whole, [])]))
         return
     with open_plain(path, options, notes) as (file, form):
         if form == "csv":
@@ -93,7 +101,7 @@ def open_marked(
         elif form == "jsonl":
             yield table(partial(_mend_json, open_json(file, options, notes), options, keeps_apart))
         elif form == "parquet":
-            read = partial(_read_parquet, path, file, options)
+            read = partial(_read_parquet, path, file, options, purpose)
             yield UntypedTable(path, read, replace(options, separator=""), keeps_apart=keeps_apart)
         else:
             # A batch of 0.13.0 goes on and verifies only if its file gives the same rows.
@@ -160,14 +168,19 @@ def _mend_json(
         tell_share(end / max(1, records.end))
 
 
-def mark_typed(path: Path, options: TableOptions, part: pa.Table) -> pa.Table:
+def mark_typed(
+    path: Path, options: TableOptions, purpose: TablePurpose, part: pa.Table
+) -> pa.Table:
     """Name and validate a part of Parquet or Arrow. Raises ArrowInvalid if it is damaged."""
+    part = with_periods(part) if purpose.reads_types else part
     return mark_broken_texts(next(_typed_rows(path, options, iter([(part, [])]))))
 
 
-def _read_parquet(path: Path, file: PlainFile, options: TableOptions) -> Iterator[pa.Table]:
+def _read_parquet(
+    path: Path, file: PlainFile, options: TableOptions, purpose: TablePurpose
+) -> Iterator[pa.Table]:
     parquet, done = ParquetParts(file), 0
-    for part in parquet.stream(partial(mark_typed, path, options)):
+    for part in parquet.stream(partial(mark_typed, path, options, purpose)):
         yield part
         done += len(part)
         tell_share(done / max(1, parquet.rows))

@@ -22,7 +22,7 @@ from compute.batch.blocks import Questions
 from compute.batch.columns import ResultColumns, is_result
 from compute.batch.entries import rebuild_row
 from compute.batch.parts import EvenResults, RowResult
-from compute.batch.reading import TableInput
+from compute.batch.reading import TableInput, has_types_to_keep
 from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.sequences import join_pieces
 from compute.batch.shard_files import has_shards
@@ -56,7 +56,7 @@ class RowTask(ABC):
     model: OpenedModel
     image_reader: ReaderVersion | None = None
     """By which rules images are read. None: the newest that this machine has."""
-    request_reader: RequestReader = RequestReader.SECOND
+    request_reader: RequestReader = RequestReader.THIRD
 
     older_versions: ClassVar[tuple[int, ...]] = ()
     """In which a buyer orders it if no worker has a newer one, ascending."""
@@ -227,7 +227,8 @@ class TableTask(RowTask):
     def open_input(self, path: Path, options: ReadingOptions, notes: list[str]) -> TableInput:
         """Make the reader for `read`."""
         purpose = self.model.table_purpose or ANY_PURPOSE
-        purpose = replace(purpose, keeps_apart=self.request_reader > RequestReader.FIRST)
+        keeps_apart = self.request_reader > RequestReader.FIRST
+        purpose = replace(purpose, keeps_apart=keeps_apart, reads_types=self.reads_types)
         return TableInput(path, options, notes, purpose, self.image_reader)
 
     def ask(self, inputs: Sequence[Json]) -> list[Json]:
@@ -272,10 +273,22 @@ class TableTask(RowTask):
         return rebuild_row(entry, suffix)
 
     def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
+        if self.needs_types(path, options):
+            return replace(self, request_reader=RequestReader.THIRD)
         with suppress(Invalid):  # It is an image, or reading its rows tells what is wrong.
             if has_shards(path) or (path.is_file() and needs_keeping_apart(path, options.table)):
                 return replace(self, request_reader=RequestReader.SECOND)
         return replace(self, request_reader=RequestReader.FIRST)
+
+    def needs_types(self, path: Path, options: ReadingOptions, /) -> bool:
+        """Tell whether release 0.14.0 may give another output, since it loses a type."""
+        with suppress(Invalid):  # As in `with_oldest_rules`.
+            return has_types_to_keep(path, options)
+        return False
+
+    @property
+    def reads_types(self) -> bool:
+        return self.request_reader >= RequestReader.THIRD
 
     @cached_property
     def value_bytes(self) -> int:
@@ -286,7 +299,8 @@ class TableTask(RowTask):
         return self.columns(ReadingOptions())
 
     def _output(self, options: ReadingOptions) -> TableOutput:
-        return TableOutput(self.columns(options), options, has_files=self.model.image is not None)
+        columns, has_files = self.columns(options), self.model.image is not None
+        return TableOutput(columns, options, has_files=has_files, reads_types=self.reads_types)
 
     def _answer_slices(self, rows: Sequence[bytes], step: int) -> Sequence[RowResult]:
         """A bad row fails alone: its slice is divided until it is found."""

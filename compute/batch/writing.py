@@ -18,6 +18,7 @@ from compute.export.api import kept_cells
 from compute.export.image_rows import FILE_COLUMN
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
+from p2p_aios.tables.times import plain_times
 from p2p_aios.tables.writer import CsvWriter, write_json_lines
 
 GROUP_ROWS: Final = 2048
@@ -71,8 +72,19 @@ def find_error(result: RowResult, is_sound: bool) -> RowError | None:
 class TableOutput:
     """An output with the kept columns, those of the results, and `error`."""
 
-    def __init__(self, columns: ResultColumns, options: ReadingOptions, *, has_files: bool) -> None:
-        """With `has_files`, the rows are images, and the first column has their paths."""
+    def __init__(
+        self,
+        columns: ResultColumns,
+        options: ReadingOptions,
+        *,
+        has_files: bool,
+        reads_types: bool = True,
+    ) -> None:
+        """With `has_files`, the rows are images, and the first column has their paths.
+
+        reads_types: as in `TablePurpose`. Without it, CSV and JSON get the ticks of durations.
+        """
+        self._reads_types = reads_types
         self._columns, self._escapes = columns, options.escapes_formulas
         self._kept = (FILE_COLUMN, *options.keep) if has_files else options.keep
         cut = [] if columns.is_prediction else ["is_cut"]
@@ -87,24 +99,27 @@ class TableOutput:
 
     def write(self, file: BinaryIO, suffix: str, blocks: AnsweredBlocks) -> WrittenOutput:
         """Write it as Parquet, CSV or JSON Lines."""
-        written, is_csv = WrittenOutput(), suffix == ".csv"
-        tables = (self._table(*answered, written, is_csv) for answered in blocks)
+        written = WrittenOutput()
+        tables = (self._table(*answered, written, suffix) for answered in blocks)
         groups = _regroup(tables) if suffix == ".parquet" else tables
         if (first := next(groups, None)) is None:
-            first = self._table(RowBlock((), {}, [()] * len(self._kept)), (), written, is_csv)
+            first = self._table(RowBlock((), {}, [()] * len(self._kept)), (), written, suffix)
         notes = _write_tables(file, suffix, chain([first], groups), self._escapes)
         written.notes += notes
         return written
 
     def _table(
-        self, block: RowBlock, results: Sequence[RowResult], written: WrittenOutput, is_csv: bool
+        self, block: RowBlock, results: Sequence[RowResult], written: WrittenOutput, suffix: str
     ) -> pa.Table:
-        count, columns = len(block), self._columns
+        count, columns, is_csv = len(block), self._columns, suffix == ".csv"
         values, errors, cut = self._judge(block, results)
         written.count(count, errors, len(cut))
         good = _spread(count, other_places(count, errors))
         own = [column.take(good) for column in columns.cells(values, is_csv)]
         kept = [pa.chunked_array([pa.array(column)]) for column in block.kept]
+        if self._reads_types and suffix != ".parquet":
+            kept = [*map(plain_times, kept)]
+            own = [plain_times(pa.chunked_array([column])) for column in own]
         if not columns.is_prediction:
             own.append(pa.array(np.isin(np.arange(count), cut)))
         elif is_csv:
@@ -161,7 +176,9 @@ def _write_tables(
     if suffix == ".jsonl":
         write_json_lines(file, tables)
     elif suffix == ".parquet":
-        with pq.ParquetWriter(file, first.schema, use_dictionary=False) as parquet:
+        # A dictionary that is not stored would lose its order.
+        coded = [head.name for head in first.schema if pa.types.is_dictionary(head.type)]
+        with pq.ParquetWriter(file, first.schema, use_dictionary=coded or False) as parquet:
             for table in tables:
                 parquet.write_table(table)
     else:

@@ -10,6 +10,7 @@ from compute.export.evaluation import (
     score_start,
 )
 from compute.export.graph import describe_input, encode_onnx, input_names
+from compute.export.labels import has_own_type, type_predictions
 from compute.export.manifest import (
     ModelManifest,
     ModelSource,

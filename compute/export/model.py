@@ -9,7 +9,6 @@ bit.
 """
 
 import os
-import re
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
@@ -25,6 +24,8 @@ import pyarrow as pa
 
 from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import Float64s, Int32s, quantize
+from compute.export.given_rows import as_table as as_table
+from compute.export.labels import has_own_type, type_predictions
 from compute.export.manifest import (
     BASE_FILE,
     FEATURES_FILE,
@@ -40,6 +41,7 @@ from compute.export.traits import ExportTraits
 from compute.export.weights import WeightsLayout
 from compute.fairness.tally import Decisions, decide, positive_of
 from compute.features.api import (
+    INTEGER,
     TableColumns,
     check_features_fit,
     choose_decision,
@@ -47,6 +49,7 @@ from compute.features.api import (
     naming_cell,
     read_features,
     read_labels,
+    read_typed,
     stamp_features,
     transform,
 )
@@ -61,6 +64,8 @@ from compute.models.registry import FAMILIES, Family, load_part, numbered_family
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables.names import quoted
+from p2p_aios.tables.texts import cell_texts, is_text
+from p2p_aios.tables.times import plain_times
 from p2p_aios.tables.writer import CsvWriter
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec, check_model, count_parameters
 
@@ -71,7 +76,6 @@ CODED_CELLS_MAX: Final = 1 << 24
 """Each batch has a fixed cost for each column. So a model that needs only one code for a cell takes
 CODED_ROWS of a wide table at once, up to so many cells."""
 _Recipe = TypeVar("_Recipe")
-_INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +181,7 @@ class TrainedModel:
         """In the order of the probabilities: integers if all are, else texts."""
         label = self.features.label
         names = label.classes if isinstance(label, ClassLabel) else ()
-        if all(map(_INTEGER.fullmatch, names)):
+        if all(map(INTEGER.fullmatch, names)):
             return np.array([int(name) for name in names], np.int64)
         return np.array(names, object)
 
@@ -190,10 +194,10 @@ class TrainedModel:
         return self._typed(self.classes)
 
     def _typed(self, values: npt.NDArray[Any]) -> npt.NDArray[Any]:
-        names = [str(name).lower() for name in self.classes]
-        if sorted(names) == ["false", "true"] and self.traits.has_booleans:
-            return np.asarray(values == self.classes[names.index("true")])
-        return values
+        if not has_own_type(self.features):
+            return values
+        typed = type_predictions(self.features, values)
+        return np.array(typed.to_numpy(zero_copy_only=False))
 
     @property
     def threshold(self) -> float | None:
@@ -226,7 +230,7 @@ class TrainedModel:
         return replace(self, features=features)
 
     def predict(self, rows: Any) -> npt.NDArray[Any]:
-        """The class of each row, or its number: (rows,)."""
+        """The class of each row, or its number, in the type of the label: (rows,)."""
         return self._typed(np.concatenate([*map(attrgetter("values"), self.predict_batches(rows))]))
 
     def predict_proba(self, rows: Any) -> Float64s:
@@ -236,7 +240,7 @@ class TrainedModel:
     def score(self, rows: Any, y: Any, sample_weight: Any = None) -> float:
         """As in scikit-learn: the accuracy, or R². Rows without a label are left out."""
         label, decided = self.features.label, self.decide_here(rows)
-        cells = as_table({"y": y, "decided": decided})["y"]
+        cells = read_typed(self.features, label.name, as_table({"y": y, "decided": decided})["y"])
         labels, is_labelled = read_labels(label, cells, self.features.missing)
         labels, decided = labels[is_labelled], decided[is_labelled]
         weights = None if sample_weight is None else np.asarray(sample_weight)[is_labelled]
@@ -383,13 +387,16 @@ def write_predictions(
     *,
     escapes_formulas: bool = True,
     on_progress: Callable[[float], None] = lambda _: None,
+    kept_from: pa.Table | None = None,
 ) -> list[str]:
     """CSV with a row for each of `table`: the columns `kept`, `prediction`, and the probabilities.
 
+    kept_from: the same rows, with the columns as they are to be copied.
     Returns notes for the user. Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`.
     """
     model.check_predicts()
-    columns = TableColumns(table).require(kept)
+    source = table if kept_from is None else kept_from
+    columns = [*map(plain_times, TableColumns(source).require(kept))]
     names = [*kept, *prediction_names(model)]
     writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
     start = cut = 0
@@ -415,7 +422,7 @@ def prediction_cells(batch: PredictedRows) -> list[pa.Array]:
 
 def kept_cells(name: str, column: pa.ChunkedArray) -> pa.Array:
     with naming_cell(name):
-        distinct = read_texts(column)
+        distinct = read_texts(cell_texts(column) if is_text(column.type) else column)
     return pa.array([text or None for text in distinct.texts], pa.string()).take(distinct.indices)
 
 
@@ -443,53 +450,3 @@ def read_folder_features(folder: Path, manifest: ModelManifest) -> FeaturesDocum
     if features.cid != manifest.features:
         raise damaged(folder / FEATURES_FILE, "it was changed after the export")
     return features
-
-
-def as_table(
-    rows: Any, features: FeaturesDocument | None = None, notes: list[str] | None = None
-) -> pa.Table:
-    """What `TrainedModel` takes as rows. A file is read as these features need it.
-
-    notes: gets those of the reader. Raises Invalid(`rows_unfit`).
-    """
-    if isinstance(rows, pa.Table):
-        return rows
-    if isinstance(rows, str | os.PathLike):
-        from p2p_aios.tables.reader import ANY_PURPOSE, load_table
-
-        purpose = ANY_PURPOSE if features is None else inputs_of(features).purpose
-        loaded = load_table(Path(rows), purpose=purpose)
-        if notes is not None:
-            notes += loaded.notes
-        return loaded.table
-    try:
-        if isinstance(rows, np.ndarray) and rows.ndim == 2:
-            rows = {str(number): column for number, column in enumerate(rows.T)}
-        elif isinstance(rows, list) and all(isinstance(row, dict) for row in rows):
-            names = dict.fromkeys(name for row in rows for name in row)
-            rows = {name: [row.get(name) for row in rows] for name in names}
-        if not hasattr(rows, "items"):
-            return pa.table(rows)
-        columns = list(rows.items())
-        return pa.table([_as_array(cells) for _, cells in columns], [str(n) for n, _ in columns])
-    except (TypeError, ValueError) as fault:
-        raise Invalid(
-            "rows_unfit",
-            f"this {type(rows).__name__} is no table; give a path, a data frame, a pyarrow table, "
-            "a dict of columns of equal length, a list of dicts, or a matrix",
-        ) from fault
-
-
-def _as_array(cells: Any) -> pa.Array:
-    if isinstance(cells, str | bytes):
-        raise TypeError("a text is one cell, not a column")
-    try:
-        if hasattr(cells, "cat") and str(cells.cat.categories.dtype).startswith("interval"):
-            # The bands of `pandas.cut`, as a CSV file would have them.
-            cells = cells.cat.rename_categories(str)
-        return pa.array(cells, from_pandas=True)
-    except (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError):
-        # A column of Python objects may mix types, such as 3 and "?". As text they mean the same.
-        nulls = ("None", "nan", "NaT", "<NA>")
-        texts = [None if not isinstance(c, str) and str(c) in nulls else str(c) for c in cells]
-        return pa.array(texts, pa.string())

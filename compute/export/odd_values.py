@@ -86,7 +86,7 @@ def describe_odd_values(
     """A sentence for each column and problem. It repeats no value, which may be private."""
     tally = OddValueTally(document, ignores_tails)
     tally.add(table, np.arange(len(table)))
-    return tally.describe()
+    return [*TableColumns(table, document).doubt_types(document), *tally.describe()]
 
 
 class OddValueTally:

@@ -41,7 +41,7 @@ class ExportTraits:
     ignores_tails: bool = False
     """Whether an extreme number counts no more than a large one, so that few need no warning."""
     has_booleans: bool = False
-    """Whether `predict` and `classes_` give false and true as pandas reads them, not as texts."""
+    """Without effect: every model gives false and true as truth values."""
     tensor_form: TensorForm | None = None
     base: PretrainedBase | None = None
     """A pretrained model that it needs, and that is not in its folder."""

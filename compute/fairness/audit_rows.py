@@ -24,6 +24,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
+from p2p_aios.tables.times import plain_times
 from p2p_aios.types.standards import AUDIT_BYTES_MAX, AUDIT_ROWS_MAX
 
 VERSION: Final = 1
@@ -90,7 +91,7 @@ def read_audit_rows(blob: bytes, rows: int) -> tuple[pa.Table, pa.ChunkedArray]:
 
 def _pack(name: str, column: pa.ChunkedArray) -> AuditColumn:
     with naming_cell(name):
-        distinct = read_texts(column)
+        distinct = read_texts(plain_times(column))
     texts = tuple(text[:TEXT_CHARS_MAX] for text in distinct.texts)
     return AuditColumn(name, texts, distinct.indices.astype(_PLACE).tobytes())
 

@@ -12,6 +12,18 @@ from compute.features.choices import (
     LearningGoal,
 )
 from compute.features.codes import code_table, has_columns, input_columns, name_columns
+from compute.features.column_types import (
+    INTEGER,
+    doubt_type,
+    find_types,
+    has_booleans,
+    is_read_by_type,
+    mark_types,
+    marked_type,
+    plain_types,
+    read_typed,
+    time_type,
+)
 from compute.features.columns import TableColumns, naming_cell
 from compute.features.decision import choose_decision, sort_classes
 from compute.features.document import ClassLabel, FeaturesDocument, VectorFeature, outputs_of

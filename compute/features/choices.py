@@ -46,6 +46,8 @@ class FitChoices:
     person: str | None = None
     """The column that says whose row it is. It is never an input, and `category_rows_min` then
     counts persons."""
+    times: Sequence[str] = ()
+    """Columns that were durations or periods. They are no identifiers, whatever they look like."""
 
     @property
     def all_missing(self) -> dict[str, str]:

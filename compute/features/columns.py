@@ -9,6 +9,7 @@ from typing import Any
 import pyarrow as pa
 
 from compute.features.cells import CellUnfit
+from compute.features.column_types import doubt_type, read_typed
 from compute.features.document import FeaturesDocument, VectorFeature
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
@@ -21,8 +22,9 @@ class TableColumns:
     """The columns of a table or its summary. Order, and case and blanks in names, do not matter."""
 
     def __init__(self, table: pa.Table, document: FeaturesDocument | None = None) -> None:
-        """With a document, its `first name` is also found as `FirstName` or `first_name`."""
-        self._table = table
+        """With a document, its `first name` is also found as `FirstName` or `first_name`, and
+        columns come as `read_typed` gives them."""
+        self._table, self._document = table, document
         self._names: list[str] = table.column_names
         self._places: dict[str, list[int]] = {}
         for place, name in enumerate(self._names):
@@ -75,6 +77,12 @@ class TableColumns:
             for feature in document.features
         ]
 
+    def doubt_types(self, document: FeaturesDocument) -> Iterator[str]:
+        """Say which of the model's inputs have a type that it may misread."""
+        for feature in document.features:
+            for place in self._places.get(column_key(feature.name), ()):
+                yield from doubt_type(document, feature, self._table.column(place))
+
     def _only(self, name: str) -> pa.ChunkedArray:
         places = self._places[column_key(name)]
         if len(places) > 1:
@@ -84,7 +92,10 @@ class TableColumns:
                 f"the columns {numbers} are both called {quoted(name)}; rename one",
                 columns=[name],
             )
-        return self._table.column(places[0])
+        column = self._table.column(places[0])
+        if self._document is None or not isinstance(column, pa.ChunkedArray):
+            return column
+        return read_typed(self._document, name, column)
 
     def _of_vector(self, vector: VectorFeature, document: FeaturesDocument) -> list[NamedColumn]:
         """All columns that are not needed for something else. Only their order can tell which is

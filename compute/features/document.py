@@ -2,8 +2,8 @@
 
 Its canonical bytes are CBOR, and give its CID. `features.json` is the same document for people. It
 contains no floats: scales are decimal texts. The names of the classes and fields here are the
-format, and so are the rules of `cells`, `notation`, `levels` and `inputs`. A change of any of them
-is a new VERSION.
+format, and so are the rules of `cells`, `column_types`, `notation`, `levels` and `inputs`. A change
+of any of them is a new VERSION.
 
 A document has the lowest version that expresses it (`stamp_features`), so that older programs can
 take part in its task. An added field is None by default, and `features.json` then lacks it.
@@ -24,9 +24,9 @@ from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import Cid
 
 FIRST_VERSION: Final = 1
-VERSION: Final = 3
-"""The newest. Version 2 has the fields that are marked `Since(3)`, and 3 those with `Since(5)`."""
-FEATURES_LEARNING: Final = {1: 1, 2: 3, 3: 5}
+VERSION: Final = 4
+"""The newest. Versions 2, 3 and 4 add the fields with `Since(3)`, `Since(5)` and `Since(6)`."""
+FEATURES_LEARNING: Final = {1: 1, 2: 3, 3: 5, 4: 6}
 """For each version, the first one of the chapter `learning` whose validators read it."""
 COLUMNS_MAX: Final = 4096
 WIDTH_MAX: Final = 1 << 20
@@ -274,11 +274,37 @@ class DecisionRule:
     most probable class is predicted."""
 
 
+class ColumnType(IntEnum):
+    """What a column was in the training, where the rest of the document does not show it."""
+
+    DURATION = 1
+    """The model has learned its seconds."""
+    PERIOD = 2
+    """The model has learned the texts that pandas prints."""
+    ZONED = 3
+    """Times with a zone. It changes no reading."""
+    TEXT = 4
+    """This and the following are for the classes of a label, and change no reading."""
+    FLOAT = 5
+    DECIMAL = 6
+    DATE = 7
+    TIME = 8
+    TIMESTAMP = 9
+
+
+@dataclass(frozen=True, slots=True)
+class TypedColumn:
+    TAG = "TypedColumn"
+
+    name: FeatureText
+    type: ColumnType
+
+
 @dataclass(frozen=True, slots=True)
 class FeaturesDocument:
     TAG = "FeaturesDocument"
 
-    version: Annotated[int, Range(FIRST_VERSION, VERSION)]
+    version: Annotated[int, Range(FIRST_VERSION, VERSION, since=((4, 6),))]
     label: FeatureLabel
     features: Annotated[tuple[Feature, ...], Size(1, COLUMNS_MAX)]
     """In the order of the model's inputs."""
@@ -289,6 +315,9 @@ class FeaturesDocument:
     fairness: Annotated[FairnessTerms | None, Since(2)] = None
     """The sensitive columns. The model gets them only if they are among `features`, too."""
     decision: Annotated[DecisionRule | None, Since(3)] = None
+    types: Annotated[
+        Annotated[tuple[TypedColumn, ...], Size(1, 2 * COLUMNS_MAX)] | None, Since(6)
+    ] = None
 
     @property
     def column_names(self) -> list[str]:

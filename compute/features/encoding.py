@@ -46,6 +46,8 @@ from p2p_aios.types.pretrained import PretrainedBase, check_pretrained
 JSON_BYTES_MAX: Final = 8 << 20
 UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 """What would move the cursor of a terminal, or turn its text around."""
+_SCHEMAS: Final = {1: 2, 2: 4, 3: 5, 4: 6}
+"""For each version, the last schema version whose fields it has."""
 _DECIMAL: Final = re.compile(r"0|-?(0|[1-9][0-9]*)\.[0-9]*[1-9]|-?[1-9][0-9]*")
 
 
@@ -122,8 +124,8 @@ def read_features(path: Path) -> FeaturesDocument:
 
 
 def _lowest_version(document: FeaturesDocument) -> int:
-    needed = version_of(document)
-    return FIRST_VERSION if needed < 3 else 2 if needed < 5 else VERSION
+    needed = version_of(replace(document, version=FIRST_VERSION))
+    return min(version for version, schema in _SCHEMAS.items() if needed <= schema)
 
 
 def _without_nulls(value: Any) -> Any:
@@ -154,6 +156,7 @@ def _check(document: FeaturesDocument) -> None:
     columns = (document.label, *document.features)
     named = columns[1:] if isinstance(document.label, AnswerLabel) else columns
     _check_texts([column.name for column in named], column_key, "the columns")
+    _check_texts([column.name for column in document.types or ()], column_key, "the types")
     _check_tokens(document)
     _check_basket(document)
     _check_image(document)

@@ -6,6 +6,7 @@ from typing import TypeVar
 from compute.features.document import (
     FIRST_VERSION,
     ChatLayout,
+    ColumnType,
     Feature,
     FeatureLabel,
     FeaturesDocument,
@@ -14,7 +15,7 @@ from compute.features.document import (
 )
 from compute.features.encoding import stamp_features
 from compute.features.notation import ScaledColumn
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import listed, quoted
 
 AnyColumn = TypeVar("AnyColumn", Feature, FeatureLabel)
 
@@ -22,9 +23,16 @@ AnyColumn = TypeVar("AnyColumn", Feature, FeatureLabel)
 def fall_back(
     document: FeaturesDocument, version: int = FIRST_VERSION
 ) -> tuple[FeaturesDocument, list[str]] | None:
-    """The document in version 1 or 2, and what it loses. None if its task cannot do without it."""
+    """The document in version 1 to 3, and what it loses. None if its task cannot do without it."""
     losses: list[str] = []
-    if (tokens := tokens_of(document)) and tokens.layout and tokens.layout.is_verbatim:
+    if document.types:
+        if any(column.type == ColumnType.DURATION for column in document.types):
+            return None
+        names = listed([column.name for column in document.types])
+        losses.append(f"the model does not know the type or the time zone of {names}")
+        document = replace(document, types=None)
+    tokens = tokens_of(document)
+    if version < 3 and tokens and tokens.layout and tokens.layout.is_verbatim:
         losses.append("chats lose the blanks around messages, and thoughts are not learned as such")
         layout = replace(tokens.layout, is_verbatim=None)
         document = replace(document, features=(replace(tokens, layout=layout),))

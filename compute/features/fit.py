@@ -161,6 +161,8 @@ def choose_label(summary: TableSummary, name: str, goal: LearningGoal | None) ->
 def _why_identifier(column: ColumnSummary, choices: FitChoices) -> str | None:
     if column.name in choices.identifiers:
         return "an identifier: it is the key of the table"
+    if column.name in choices.times:
+        return None
     if (identifier := identify(column, choices.category_rows_min)) is None:
         return None
     advice = f"; it repeats, so if it names a person, say --person {as_argument(column.name)}"

@@ -34,6 +34,7 @@ from p2p_aios.tables.merging import has_long_integers
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import LoadedTable, TablePurpose
+from p2p_aios.tables.times import as_durations, is_counted, plain_times
 
 _TEST: Final = "the test table"
 
@@ -174,6 +175,11 @@ def _join(tables: Sequence[LoadedTable]) -> JoinedTable:
 def _join_column(name: str, pieces: Sequence[pa.ChunkedArray]) -> pa.ChunkedArray:
     """Files can give a column different types. As numbers or as text, its cells mean the same."""
     kinds = {piece.type for piece in pieces if piece.null_count < len(piece)}
+    if len(kinds) > 1 and any(map(is_counted, kinds)):
+        joined = _join_column(name, [*map(plain_times, pieces)])
+        if joined.type == pa.float64() and any(map(pa.types.is_duration, kinds)):
+            return pa.chunked_array([as_durations(joined.to_numpy())])
+        return joined
     is_numeric = all(pa.types.is_integer(kind) or pa.types.is_floating(kind) for kind in kinds)
     is_numeric = is_numeric and not any(map(has_long_integers, pieces))
     kind = kinds.pop() if len(kinds) == 1 else pa.float64() if is_numeric else pa.string()

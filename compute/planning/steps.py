@@ -24,9 +24,13 @@ from compute.features.api import (
     FittedFeatures,
     LearningGoal,
     choose_features,
+    find_types,
     inputs_of,
+    mark_types,
+    plain_types,
     summarize,
 )
+from compute.features.document import ColumnType
 from compute.planning.checks import check_copies, count_rows, doubt_task, note_doubts
 from compute.planning.plan import choose_task
 from compute.planning.planner import planner_for
@@ -37,8 +41,9 @@ from compute.planning.split import locating, person_in
 from compute.planning.tables import OnWarning
 from compute.planning.task import TaskPlan
 from compute.planning.wishes import TaskWishes, wrong_wish
-from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import LoadedTable
+from p2p_aios.tables.times import is_counted
 
 
 def plan_request(request: TaskRequest, warn: OnWarning) -> tuple[TaskPlan, DividedRows]:
@@ -106,10 +111,20 @@ def fit_sample(
         threshold=wishes.threshold,
         person=person_in(sample, wishes.person) if wishes.is_private else wishes.person,
     )
-    with locating(sample) as cells:
+    with locating(sample) as typed:
+        cells = plain_types(typed) if wishes.reads_types else typed
+        times = [head.name for head in typed.schema if wishes.reads_types and is_counted(head.type)]
+        choices = replace(choices, times=times)
         if planner.fit_inputs is not None:
-            return planner.fit_inputs(cells, label, wishes, choices)
-        return choose_features(summarize(cells, choices), label, choices)
+            fitted = planner.fit_inputs(cells, label, wishes, choices)
+        else:
+            fitted = choose_features(summarize(cells, choices), label, choices)
+    if not wishes.reads_types:
+        return fitted
+    document = mark_types(fitted.document, find_types(fitted.document, typed))
+    durations = [own.name for own in document.types or () if own.type == ColumnType.DURATION]
+    notes = [f"values: durations count as seconds, in {listed(durations)}"] if durations else []
+    return replace(fitted, document=document, notes=(*fitted.notes, *notes))
 
 
 def _load_start(request: TaskRequest, folder: Path, warn: OnWarning) -> TrainedModel:

@@ -5,8 +5,9 @@ Numpy and Arrow are imported where they are used: a task of blobs needs neither.
 
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -32,16 +33,20 @@ def load_rows(
     name: str = "the table",
     features: "FeaturesDocument | None" = None,
     purpose: "TablePurpose | None" = None,
+    kept: Sequence[str] = (),
 ) -> "LoadedTable":
     """rows: a path, or what `as_table` takes. That is read like a Parquet file with this name.
 
     features: of the model that is to predict these rows. purpose: for rows without a model.
+    kept: columns that are copied to an output.
     """
     from compute.features.api import inputs_of
     from p2p_aios.tables.loading import TableCells
     from p2p_aios.tables.reader import ANY_PURPOSE, load_table, type_cells
 
     purpose = inputs_of(features).purpose if features else purpose or ANY_PURPOSE
+    if kept:
+        purpose = replace(purpose, kept=frozenset(map(column_key, kept)))
     if isinstance(rows, str | os.PathLike):
         return load_table(Path(rows), options, purpose)
     from compute.export.api import as_table
@@ -54,9 +59,10 @@ def read_noted(
     options: TableOptions,
     on_warning: OnWarning,
     features: "FeaturesDocument | None" = None,
+    kept: Sequence[str] = (),
 ) -> "LoadedTable":
     """As `load_rows`. What the reader has assumed is noted."""
-    loaded = load_rows(rows, options, features=features)
+    loaded = load_rows(rows, options, features=features, kept=kept)
     warn_of_reading(loaded, on_warning)
     return loaded
 
@@ -88,12 +94,13 @@ def open_table(
     options: TableOptions,
     on_warning: OnWarning,
     features: "FeaturesDocument | None" = None,
+    kept: Sequence[str] = (),
 ) -> Iterator["LoadedTable"]:
     """The table in a file. Inside, errors about its cells and columns get the file and the line.
 
     Raises Invalid with the codes of `load_table`.
     """
-    loaded = read_noted(file, options, on_warning, features)
+    loaded = read_noted(file, options, on_warning, features, kept)
     try:
         yield loaded
     except Invalid as fault:

@@ -139,6 +139,8 @@ class TaskWishes:
     ] = None
     is_legacy: bool = False
     """Whether to plan as AIOS 0.13.1 did, in order to repeat one of its training jobs."""
+    reads_types: bool = True
+    """False: as AIOS 0.14.0 did, which learned the stored integers of durations and periods."""
 
     @property
     def stated_protection(self) -> str:

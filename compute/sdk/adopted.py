@@ -6,6 +6,7 @@ task that its panel must then call unfit.
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
+from typing import Final
 
 import trio
 
@@ -21,11 +22,14 @@ from p2p_aios.units import Cid
 
 __all__: list[str] = []
 
+_READS_ALL: Final = 6
+"""The version of `learning` whose validators read every features document."""
+
 
 async def require_features(client: Client, features: Cid | None, uploads: Iterable[bytes]) -> None:
     """Raises as `require_chapter` if the validators may not read this document, and as
     `decode_features`. It is fetched unless it is among the uploads."""
-    if features is None or await follows_chapter(client, "learning", 5):
+    if features is None or await follows_chapter(client, "learning", _READS_ALL):
         return
     from compute.features.api import decode_features
     from compute.features.document import FEATURES_LEARNING, FIRST_VERSION
@@ -48,13 +52,16 @@ async def adapt_features(
     own = [blob for blob in draft.uploads if task.features and matches(task.features, blob)]
     if not own or task.examiners or task.parent is not None:
         return draft
-    if await follows_chapter(client, "learning", 5):
+    if await follows_chapter(client, "learning", _READS_ALL):
         return draft
     from compute.features.api import decode_features, encode_features, fall_back
     from compute.features.document import FEATURES_LEARNING
 
     document = decode_features(own[0])
-    version = 2 if await follows_chapter(client, "learning", FEATURES_LEARNING[2]) else 1
+    version = 1
+    for newer, learning in FEATURES_LEARNING.items():
+        if await follows_chapter(client, "learning", learning):
+            version = newer
     older, losses = fall_back(document, version) or (None, [])
     if older is None or not losses:
         return draft

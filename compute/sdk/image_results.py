@@ -18,6 +18,7 @@ from compute.features.api import VALUE_MAX, TableColumns, read_labels, scale_num
 from compute.features.document import NumberLabel
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed
+from p2p_aios.tables.times import plain_times
 from p2p_aios.tables.writer import CsvWriter
 from p2p_aios.types.model import ModelKind, ModelSpec
 
@@ -41,7 +42,7 @@ class ImageRun:
         """As `write_predictions`, after the column `file`."""
         model, images = self._model, self._images
         kept = [name for name in kept if column_key(name) != FILE_COLUMN]
-        columns = TableColumns(images.table).require(kept)
+        columns = [*map(plain_times, TableColumns(images.table).require(kept))]
         names = [FILE_COLUMN, *kept, *prediction_names(model)]
         writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
         for rows, is_read, outputs in self._calculate():

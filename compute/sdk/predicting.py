@@ -6,12 +6,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO
 
+import pyarrow as pa
+
 from compute.export.api import TrainedModel, own_paths, write_predictions
 from compute.export.scoring import TableScore, score_table
 from compute.features.document import ImageFeature, image_of
 from compute.images.folders import endangered
 from compute.planning.api import OnWarning, open_table, refuse_overwriting, warn_of_text
 from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.reader import LoadedTable
 
 if TYPE_CHECKING:
     from compute.sdk.image_results import ImageRun
@@ -37,13 +40,19 @@ class FileRun:
         model, warn = self.model, self.on_warning
         model.check_predicts()
         if feature := image_of(model.features):
-            with self._open_images(feature) as run, output as out:
+            with self._open_images(feature, kept) as run, output as out:
                 run.write(out, kept, escapes_formulas)
             return {"rows": run.rows, "unread": run.unread}
-        opening = open_table(self.file, self.reading, warn, model.features)
+        opening = open_table(self.file, self.reading, warn, model.features, kept)
         with opening as loaded, output as out, self.table_bar as bar:
             notes = write_predictions(
-                model, loaded.table, out, kept, escapes_formulas=escapes_formulas, on_progress=bar
+                model,
+                loaded.table,
+                out,
+                kept,
+                escapes_formulas=escapes_formulas,
+                on_progress=bar,
+                kept_from=_as_stored(loaded),
             )
         for note in notes:
             warn(note)
@@ -61,17 +70,25 @@ class FileRun:
         return scored
 
     @contextmanager
-    def _open_images(self, feature: ImageFeature) -> Iterator["ImageRun"]:
+    def _open_images(self, feature: ImageFeature, kept: Sequence[str] = ()) -> Iterator["ImageRun"]:
         from compute.export.image_rows import named_images, table_images
         from compute.sdk.image_results import ImageRun
 
         with ExitStack() as stack:
             if (images := named_images(feature, self.file)) is None:
-                paths = open_table(self.file, self.reading, self.on_warning, self.model.features)
-                images = table_images(feature, stack.enter_context(paths).table, self.file.parent)
+                features = self.model.features
+                paths = open_table(self.file, self.reading, self.on_warning, features, kept)
+                table = _as_stored(stack.enter_context(paths))
+                images = table_images(feature, table, self.file.parent)
             yield ImageRun(self.model, images, self.on_warning, stack.enter_context(self.image_bar))
 
 
 def check_output(out: Path, file: Path, model: Path, features: Path | None) -> None:
     """Raises Invalid(`output_is_input`) if predictions would replace what they are made from."""
     refuse_overwriting(out, endangered(file, out), features, *own_paths(model))
+
+
+def _as_stored(loaded: LoadedTable) -> pa.Table:
+    """The table, in which the kept columns are those of the file."""
+    names = loaded.table.column_names
+    return pa.table({name: loaded.stored.get(name, loaded.table[name]) for name in names})

@@ -78,7 +78,12 @@ def _plan_again(saved: SavedFit, data: Path, on_step: OnRepeating) -> FitPlan:
         from compute.pretrained.api import find_base
 
         base = proof.base.name or str(find_base(proof.base, None, on_step).folder)
-    return plan_training(data, replace(proof.options, base=base), on_step, repeats=saved.version)
+    options, features = replace(proof.options, base=base), saved.model.features
+    plan = plan_training(data, options, on_step, repeats=saved.version)
+    if plan.features == features or features.types:
+        return plan
+    # The folder may be one of AIOS 0.14.0, which it does not show.
+    return plan_training(data, options, on_step, repeats=saved.version, reads_types=False)
 
 
 def _compare_plan(proof: TrainingProof, plan: FitPlan, data: Path) -> str:

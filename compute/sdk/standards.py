@@ -18,6 +18,7 @@ from compute.features.api import (
     find_twins,
     fit_terms,
     number_groups,
+    plain_types,
     summarize,
 )
 from compute.features.cells import value_key
@@ -78,6 +79,7 @@ def draft_standard(
     `measure_fairness`, `write_audit_rows` and `check_standard`.
     """
     loaded = read_noted(rows, reading, on_warning)
+    loaded = replace(loaded, table=plain_types(loaded.table))
     missing = {*map(value_key, (*MISSING, *reading.missing))}
     decisions = find_ideal(loaded, label, ideal)
     with locating(decisions) as cells:

@@ -27,7 +27,7 @@ from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import Definitions, order_cohort
 from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_needed
-from compute.studies.registry import find_algorithm, find_kind, keeps_apart, read_asked
+from compute.studies.registry import find_algorithm, find_kind, keeps_apart, read_asked, reads_types
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from compute.studies.settings import read_settings, write_settings
@@ -285,6 +285,11 @@ async def _fit_version(
     except Invalid as fault:
         raise Invalid(fault.code, f"{fault.message}; {why}") from None
     risk = "which can give a wrong result without a warning; the changelog lists the cases"
+    if keeps_apart(kind) and not reads_types(kind):
+        risk = (
+            "which reads durations and periods as the integers that each site has stored, and "
+            "whose models know no time zone. Tables without such columns give the same result"
+        )
     if not keeps_apart(kind):
         risk += (
             ". It merges identifiers of 16 digits or more and codes with the same label, and "

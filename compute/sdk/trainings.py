@@ -6,9 +6,9 @@ with open_training("houses.csv", "model", FitOptions(label="price")) as training
 """
 
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -88,6 +88,10 @@ _BEGUN_EARLIER: Final = (
     "AIOS 0.13.1 has ordered this training, so it goes on with the rows as they were read and "
     "divided then, not by persons. For a new training, choose another --out"
 )
+_BEGUN_UNTYPED: Final = (
+    "AIOS 0.14.0 has ordered this training, so it goes on with the columns as they were read then, "
+    "without their types and time zones. For a new training, choose another --out"
+)
 _NOTHING: Final = Amount(0)
 
 
@@ -142,10 +146,12 @@ def open_training(
     check_place(Path(out), may_replace=overwrite)
     with open_part_journal(training_journal_place(out)) as journal, local_copy(source) as file:
         plan = plan_training(file, options, on_progress, part_ms)
-        legacy = partial(
-            plan_training, file, options, quietly, part_ms, repeats=FIRST_TRAINING_VERSION
-        )
-        yield FileTraining(plan, file, Path(out).resolve(), overwrite, journal, legacy)
+        again = partial(plan_training, file, options, quietly, part_ms)
+        earlier = {
+            _BEGUN_UNTYPED: partial(again, reads_types=False),
+            _BEGUN_EARLIER: partial(again, repeats=FIRST_TRAINING_VERSION),
+        }
+        yield FileTraining(plan, file, Path(out).resolve(), overwrite, journal, earlier)
 
 
 @dataclass
@@ -157,7 +163,8 @@ class FileTraining:
     _out: Path
     _may_overwrite: bool
     _journal: PartJournal
-    _plan_legacy: Callable[[], FitPlan] | None = None
+    _earlier_plans: Mapping[str, Callable[[], FitPlan]] = field(default_factory=dict)
+    """The ways in which earlier releases have planned it, each by its note for the user."""
 
     def __post_init__(self) -> None:
         self.notes = list(self.plan.warnings)
@@ -278,6 +285,9 @@ class FileTraining:
             await self._require_ended(client, self._on_disk, "is public; finish it")
         if self._source.is_dir():
             self._warn(f"if {self._source} is a registered dataset, nothing checks its terms")
+        is_done = self._on_disk.read("fact", "written") and self._out.exists()
+        if self._on_disk.is_confidential and not (is_done or self._is_kept(self.plan)):
+            await self._take_earlier_plan(self._is_kept)
         own = self._confidential or ConfidentialTraining(self.plan, self._on_disk, self._warn)
         self._confidential = own
         return await own.quote(client, key.address, terms, price_only=price_only)
@@ -365,7 +375,7 @@ class FileTraining:
             self._trials.append(BoughtTrial(number, planned, id, training))
 
     async def _resume_legacy(self, client: Client, account: Address, terms: TrainingTerms) -> None:
-        """Take the plan of AIOS 0.13.1, if the journal has paid for it and its model is missing."""
+        """Take the plan of an earlier release, if that is paid for and its model is missing."""
         journal, (chain, _) = self._journal, await client.chain()
 
         def is_noted(plan: FitPlan) -> bool:
@@ -373,16 +383,24 @@ class FileTraining:
                 b"".join(_list_ids(plan, account, terms))
             )
 
-        if not self._plan_legacy or journal.read("fact", "chain") != chain or is_noted(self.plan):
+        if journal.read("fact", "chain") != chain or is_noted(self.plan):
             return
         earlier = (await find_trials(client, journal)).values()
         is_open = any(entry.signed for entry in journal.parts) or any(map(goes_on, earlier))
-        if not (is_open or (earlier and not self._out.exists())):
-            return
-        with suppress(Invalid):  # That release would have refused these rows.
-            if is_noted(plan := await trio.to_thread.run_sync(self._plan_legacy)):
-                self.plan = replace(plan, warnings=(*plan.warnings, _BEGUN_EARLIER))
-                self.notes.append(_BEGUN_EARLIER)
+        if is_open or (earlier and not self._out.exists()):
+            await self._take_earlier_plan(is_noted)
+
+    def _is_kept(self, plan: FitPlan) -> bool:
+        """Whether the journal has this plan of a confidential training."""
+        return all(self._on_disk.load_blob(it.work.recipe) for it in plan.trials)
+
+    async def _take_earlier_plan(self, is_begun: Callable[[FitPlan], bool]) -> None:
+        for note, make_plan in self._earlier_plans.items():
+            with suppress(Invalid):  # That release would have refused these rows.
+                if is_begun(plan := await trio.to_thread.run_sync(make_plan)):
+                    self.plan = replace(plan, warnings=(*plan.warnings, note))
+                    self.notes.append(note)
+                    return
 
     async def _claim_journal(self, client: Client, account: Address, ids: list[Hash]) -> None:
         """Begin it anew if it is that of another training, which must have ended."""

@@ -29,6 +29,7 @@ from enum import Enum, auto
 from itertools import islice
 from typing import Any, Final, Generic, Protocol, TypeVar
 
+from compute.features.document import ColumnType
 from compute.studies.regression.terms import ModelTerms
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout, layout_values
@@ -88,7 +89,7 @@ class StudyFacts:
     """The steps that algorithms share add to them. They come first in the result."""
     facts: dict[str, Figure] = field(default_factory=dict)
     """What these steps add to the facts of the result."""
-    version: int = 3
+    version: int = 4
     """That of the algorithm. Shared steps must keep the questions and words of each version."""
     unused: set[str] = field(default_factory=set)
     """The algorithm adds the columns that it leaves out, so that no check warns of them."""
@@ -99,6 +100,8 @@ class StudyFacts:
     coded: frozenset[str] = frozenset()
     respelled: frozenset[str] = frozenset()
     """Those of the columns that some site has in its `SiteRows.codebooks`, or as `respelled`."""
+    types: Mapping[str, ColumnType] = field(default_factory=dict)
+    """What some site has in its `SiteRows.types`."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)

@@ -5,8 +5,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final, get_args
 
+from compute.features.document import ColumnType
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, in_slot
 from compute.studies.derived.codes import codebook_of
+from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import CellKind, RowNeeds, SiteRows, distinct_columns
 from compute.studies.rules import DisclosureRules, strictest
@@ -18,6 +20,8 @@ CENSUS_STEPS_MAX: Final = 3
 _KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
 _CODED, _RESPELLED = 8, 16
 """Bits that a site adds to the number of a column's kind, if it has `RowNeeds.keeps_apart`."""
+_TYPED: Final = 32
+"""A site adds so many times the number of a column's `ColumnType`, if it has `reads_types`."""
 
 
 def take_census(
@@ -50,6 +54,8 @@ def take_census(
         frozenset(key for key, code in marked if code & bit) for bit in (_CODED, _RESPELLED)
     )
     study = replace(study, coded=coded, respelled=respelled)
+    if version > 3:
+        study = _add_types(study, counted, codes)
     for name in columns:
         lacking = study.sites_with(name, "absent")
         if len(lacking) == count or (lacking and name in needs.complete):
@@ -90,7 +96,25 @@ class CountRows:
 def _mark_kind(column: str, rows: SiteRows) -> int:
     coded = _CODED if codebook_of(column, rows.codebooks).codes else 0
     respelled = _RESPELLED if column_key(column) in map(column_key, rows.respelled) else 0
-    return _KINDS.index(rows.kind_of(column)) + coded + respelled
+    typed = _TYPED * rows.types.get(column_key(column), 0)
+    return _KINDS.index(rows.kind_of(column)) + coded + respelled + typed
+
+
+def _add_types(study: StudyFacts, counted: Sequence[str], codes: Sequence[int]) -> StudyFacts:
+    """Note the types of the columns, and warn if only some sites give their times a zone."""
+    types = {}
+    for place, name in enumerate(counted):
+        numbers = [code // _TYPED for code in codes[place :: len(counted)]]
+        if known := [kind for kind in ColumnType if kind in numbers]:
+            types[column_key(name)] = known[0]
+        own = zip(study.sites, study.kinds[name], numbers, strict=True)
+        local = [site for site, kind, number in own if kind == "date" and not number]
+        if ColumnType.ZONED in known and local:
+            study.warnings.append(
+                f"Column {in_quotes(name)} has a time zone at some sites, but none at "
+                f"{', '.join(map(in_quotes, local))}, where its times count as UTC."
+            )
+    return replace(study, types=types)
 
 
 def _find_columns(sites: int) -> Asking[tuple[str, ...]]:

@@ -42,6 +42,8 @@ class Kind:
     """Whether a site calculates for long even with few rows, and so needs a process of its own."""
     is_compiled: bool = False
     """Whether its sites run the loops that `rehearse` compiles."""
+    untyped: int = 0
+    """The versions up to this one read tables without `RowNeeds.reads_types`."""
 
     @property
     def versions(self) -> list[StudyKind]:
@@ -92,16 +94,30 @@ class Kind:
 
 
 KINDS: Final = [
-    Kind("describe", newest=3, merging=2),
-    Kind("regress", newest=3, merging=2),
-    Kind("survival", newest=3, merging=2),
-    Kind("score", newest=3, merging=2),
-    Kind("train", newest=3, merging=2, is_compiled=True),
+    Kind("describe", newest=4, merging=2, untyped=3),
+    Kind("regress", newest=4, merging=2, untyped=3),
+    Kind("survival", newest=4, merging=2, untyped=3),
+    Kind("score", newest=4, merging=2, untyped=3),
+    Kind("train", newest=4, merging=2, untyped=3, is_compiled=True),
     Kind(
-        "train-private", newest=2, merging=1, variant_of="train", is_private=True, is_compiled=True
+        "train-private",
+        newest=3,
+        merging=1,
+        untyped=2,
+        variant_of="train",
+        is_private=True,
+        is_compiled=True,
     ),
-    Kind("train-head", newest=3, merging=2, variant_of="train", is_heavy=True, is_compiled=True),
-    Kind("fedavg", newest=3, merging=2, variant_of="train", is_heavy=True),
+    Kind(
+        "train-head",
+        newest=4,
+        merging=2,
+        untyped=3,
+        variant_of="train",
+        is_heavy=True,
+        is_compiled=True,
+    ),
+    Kind("fedavg", newest=4, merging=2, untyped=3, variant_of="train", is_heavy=True),
     Kind("flower", newest=2, runs_app=True, is_heavy=True),
 ]
 
@@ -136,6 +152,11 @@ def discloses_more(kind: StudyKind) -> bool:
 def keeps_apart(kind: StudyKind) -> bool:
     """Tell `RowNeeds.keeps_apart` for this version. Raises as `find_kind`."""
     return kind.version > find_kind(kind.name).merging
+
+
+def reads_types(kind: StudyKind) -> bool:
+    """Tell `RowNeeds.reads_types` for this version. Raises as `find_kind`."""
+    return kind.version > find_kind(kind.name).untyped
 
 
 def read_asked(spec: SubmitStudy) -> Any:

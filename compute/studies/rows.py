@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s, Int64s
+from compute.features.document import ColumnType
 from compute.privacy.discrete import RandomBytes
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.spelling import place_labels
@@ -68,6 +69,11 @@ class RowNeeds:
     """With `verbatim`: columns whose numbers are always given as they are written."""
     numeric: tuple[str, ...] = ()
     """Columns that give their codes in place of their value labels."""
+    reads_types: bool = True
+    """Whether durations are seconds, and periods text. False: they are their stored integers, as at
+    the sites of release 0.14.0, and the census tells of no type."""
+    has_features: bool = False
+    """With `verbatim`: durations and periods keep their types, for a finished model to read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,6 +186,8 @@ class SiteRows:
     codebooks: Codebooks = field(default_factory=dict)
     respelled: Collection[str] = ()
     """The columns in which the table writes one number in several ways, such as 1.1 and 1.10."""
+    types: Mapping[str, ColumnType] = field(default_factory=dict)
+    """The columns of durations, of periods, and of times with a zone, by their `column_key`."""
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

@@ -23,6 +23,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.frames.tables import BLOCK_ROWS, has_strings
 from p2p_aios.system.files import flush_path, open_result
 from p2p_aios.tables.texts import cell_texts
+from p2p_aios.tables.times import PeriodType, find_frequency, plain_times
 
 DIGEST_BYTES: Final = 16
 _DIGESTS: Final = "digests"
@@ -55,7 +56,7 @@ class ModelRows:
             total += sum(map(int.from_bytes, digests))
             ordered.update(b"".join(digests))
         kinds = [(name, self._schema.field(name).type) for name in self.needed]
-        columns = [(name, "text" if has_strings(kind) else str(kind)) for name, kind in kinds]
+        columns = [(name, _name_type(kind)) for name, kind in kinds]
         return RowsIdentity(ascii(columns).encode(), b"%d" % total, ordered.digest(), rows)
 
     def save(self, copy: Path) -> None:
@@ -129,6 +130,13 @@ class ModelRows:
         return [blake2b(row, digest_size=DIGEST_BYTES).digest() for row in spelled]
 
 
+def _name_type(kind: pa.DataType) -> str:
+    """Release 0.14.0 has copied Arrow's periods as these types, and its batches must be found."""
+    if isinstance(kind, PeriodType):
+        return str(kind.storage_type)
+    return "text" if has_strings(kind) or find_frequency(kind) else str(kind)
+
+
 def _open_parquet(file: BinaryIO, schema: pa.Schema) -> pq.ParquetWriter:
     try:
         return pq.ParquetWriter(file, schema)
@@ -161,7 +169,7 @@ def _cast(column: pa.ChunkedArray, field: pa.Field) -> pa.ChunkedArray:
     if column.type == field.type:
         return column
     try:
-        return (cell_texts(column) if field.type == _TEXT else column).cast(field.type)
+        return (cell_texts(plain_times(column)) if field.type == _TEXT else column).cast(field.type)
     except pa.ArrowException:
         why = f"the column {field.name!r} is {column.type} in one block, and {field.type} in others"
         raise Invalid("rows_unfit", why) from None

@@ -17,6 +17,7 @@ import pyarrow.compute as pc
 from compute.export.api import as_table
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import default_name
+from p2p_aios.tables.times import find_frequency, with_periods
 
 BLOCK_ROWS: Final = 8192
 """Rows that are in memory at once, as copies or as results for Ray."""
@@ -81,7 +82,8 @@ def open_table(
 
 
 def as_column(cells: Any, errors: str = "surrogatepass") -> pa.ChunkedArray:
-    """Convert a column of a block. Periods and other objects become text, as they are printed.
+    """Convert a column of a block. Objects become text, as they are printed, and so do the periods
+    of a data frame. Those of Arrow keep their type.
 
     errors: for half a surrogate pair, as `str.encode` takes it. By default its bytes stay in the
     text, and the reader of a batch gives that row an error.
@@ -93,6 +95,8 @@ def as_column(cells: Any, errors: str = "surrogatepass") -> pa.ChunkedArray:
         column = (pa.table if is_arrow else as_table)({"cells": cells})[0]
     except Invalid:
         return _print_cells(cells, errors)
+    if is_arrow and find_frequency(column.type):
+        return column
     if isinstance(_value_type(column.type), pa.BaseExtensionType):
         texts = pa.array([*map(str, cells)], pa.string(), mask=column.is_null().to_numpy())
         return pa.chunked_array([texts])
@@ -205,7 +209,7 @@ def _open_dataset(dataset: Any, spool: IO[bytes], on_rows: Callable[[int], None]
     def blocks() -> Iterator[list[Any]]:
         for start in starts:
             spool.seek(start)
-            block = pa.ipc.open_stream(spool).read_all()
+            block = with_periods(pa.ipc.open_stream(spool).read_all())
             columns = dict(zip(block.column_names, block.columns, strict=True))
             yield [columns.get(name, pa.nulls(len(block))) for name in names]
 

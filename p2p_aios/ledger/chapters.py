@@ -18,7 +18,7 @@ from p2p_aios.ledger.fairness.chapter import FAIRNESS
 from p2p_aios.ledger.governance.chapter import GOVERNANCE
 from p2p_aios.ledger.learning.chapter import LEARNING
 from p2p_aios.ledger.learning.chapter_2 import LEARNING_2
-from p2p_aios.ledger.learning.chapter_3 import LEARNING_3, LEARNING_4, LEARNING_5
+from p2p_aios.ledger.learning.chapter_3 import LEARNING_3, LEARNING_4, LEARNING_5, LEARNING_6
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.membership.chapter_2 import MEMBERSHIP_2
 from p2p_aios.ledger.money.chapter import MONEY
@@ -47,6 +47,7 @@ CHAPTERS: Final = (
     LEARNING_3,
     LEARNING_4,
     LEARNING_5,
+    LEARNING_6,
     FAIRNESS,
     CONTRACT_CHAPTER,
     CONTRACT_CHAPTER_2,

@@ -245,7 +245,10 @@ def load_dataset(folder: Path, name: str) -> TableCells:
         values.cast(pa.string()).cast(pa.float64()) if column.origin == FILE_NUMBER else values
         for column, values in zip(chosen[0].columns, table.columns, strict=True)
     ]
-    return TableCells(pa.table(columns, names), key=chosen[0].key)
+    heads = [
+        head.with_type(values.type) for head, values in zip(table.schema, columns, strict=True)
+    ]
+    return TableCells(pa.table(columns, schema=pa.schema(heads)), key=chosen[0].key)
 
 
 def _load_chunk(folder: Path, chunk: DataChunk) -> pa.Table:

@@ -28,7 +28,7 @@ from p2p_aios.tables.codebooks import Codebooks, merge_unknown
 from p2p_aios.tables.columns import bare_values, guess_types, trimmed
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import LOADED_BYTES_MAX, malformed, place
-from p2p_aios.tables.habits import with_habits
+from p2p_aios.tables.habits import habit_of, with_habits
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.loading import TableCells, load_cells, load_dataset
 from p2p_aios.tables.merging import (
@@ -43,6 +43,7 @@ from p2p_aios.tables.notations import Notation, grouped_number
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.rows import check_total, only_values
+from p2p_aios.tables.times import as_steps, with_periods
 
 PANDAS_INDEX: Final = re.compile(r"__index_level_\d+__|Unnamed: 0")
 TWIN_CLASSES_MAX: Final = 20
@@ -66,6 +67,8 @@ class LoadedTable:
     """Columns that only identify a row: the primary key in a dataset, the index of pandas."""
     codebooks: Codebooks = field(default_factory=dict)
     """The codes behind the labels of SPSS, Stata and SAS."""
+    stored: Mapping[str, pa.ChunkedArray] = field(default_factory=dict, repr=False)
+    """The columns of `TablePurpose.kept` as the file has them, if its format has types."""
 
     def where(self, row: int, column: str | None = None) -> str:
         """Such as `sales.csv, line 7, column 'amount'`. row: from 0."""
@@ -81,7 +84,7 @@ class LoadedTable:
         Raises Invalid: `unknown_column`, `value_unfit`.
         """
         name = column if self.table.schema.get_field_index(column) >= 0 else self.find(column)[0]
-        values = self.table[name]
+        values = as_steps(self.table[name])
         if values.type == pa.string():
             texts = bare_values(values, DEFAULT_OPTIONS)
             values = _PADDED_NUMBER.read(texts)
@@ -119,6 +122,11 @@ class TablePurpose:
     """The column that a new model is to learn. Columns of codes are then marked (`habits`)."""
     keeps_apart: bool = True
     """As for `load_cells`."""
+    reads_types: bool = True
+    """False gives the columns of release 0.14.0, for work that began there. Periods are then
+    integers, and a label or a kept column of texts may become one of numbers."""
+    kept: frozenset[str] = frozenset()
+    """`column_key`s of columns that are copied to an output."""
 
 
 ANY_PURPOSE: Final = TablePurpose()
@@ -161,8 +169,15 @@ def type_cells(
         raise malformed(path, "it is empty")
     if not cells.is_written:
         table = table.rename_columns(name_columns(path, table.column_names, options.names))
+    if purpose.reads_types:
+        table = with_periods(table)
+    else:
+        table = pa.table([*map(as_steps, table.columns)], table.column_names)
     lines = np.arange(1, table.num_rows + 1) if cells.lines is None else cells.lines
     loaded = LoadedTable(path, table, lines, cells.unit, key=cells.key, codebooks=cells.codebooks)
+    if not cells.is_written:
+        copied = (name for name in table.column_names if column_key(name) in purpose.kept)
+        loaded = replace(loaded, stored={name: table[name] for name in copied})
     kept = frozenset(loaded.find(*options.text))
     kept |= {name for name in table.column_names if column_key(name) in purpose.texts}
     options = replace(options, separator=cells.separator, text=tuple(kept))
@@ -180,6 +195,8 @@ def type_cells(
             check_total(table, loaded.where)
     is_typed = options.exact and not cells.is_written
     table = loaded.table if is_typed else _type_texts(loaded, options, notes, purpose)
+    if purpose.label and purpose.reads_types and not cells.is_written:
+        table = _restore_label(table, loaded.table, purpose.label)
     columns = dict(zip(table.column_names, table.columns, strict=True))
     rounded = (name for name, column in columns.items() if seems_rounded(column))
     notes += (f"{path}, column {quoted(name)}: {ROUNDED_NOTE}" for name in rounded)
@@ -209,6 +226,17 @@ def _type_texts(
     habits = {} if options.exact else {name: way.habit for name, way in readings.items()}
     is_marked = purpose.label and purpose.keeps_apart
     return with_habits(pa.table(columns), habits, {*map(column_key, kept)} if is_marked else ())
+
+
+def _restore_label(typed: pa.Table, stored: pa.Table, label: str) -> pa.Table:
+    """Let a label stay text if the file says so, since its classes come back as they are."""
+    for number, head in enumerate(typed.schema):
+        texts = stored.column(number)
+        is_retyped = texts.type == pa.string() and head.type != pa.string()
+        if is_retyped and column_key(head.name) == column_key(label) and not habit_of(head):
+            texts = pc.if_else(typed.column(number).is_valid(), trimmed(texts), None)
+            typed = typed.set_column(number, head.with_type(pa.string()), texts)
+    return typed
 
 
 def _has_codes(name: str, texts: pa.ChunkedArray, purpose: TablePurpose) -> bool:

@@ -19,6 +19,7 @@ from compute.contributor.studies.api import (
     read_written_file,
     take_snapshot,
 )
+from compute.features.api import plain_types
 from compute.sdk.studies import StudyOrder
 from compute.studies.cohort import read_cohort
 from compute.studies.own_tables import OwnStudy
@@ -60,7 +61,8 @@ class _OwnFile:
             loaded = load_usually(self.path, self.use, self.reading)[0]
         else:
             loaded = load_table(self.path, self.reading)
-        return derive_typed(read_cohort(self.order.cohort).derived, loaded.table, loaded.codebooks)
+        table = loaded.table if self.order.needs.has_features else plain_types(loaded.table)
+        return derive_typed(read_cohort(self.order.cohort).derived, table, loaded.codebooks)
 
     def read_written(self) -> pa.Table:
         table = read_written_file(self.path, self.use, self.reading)

@@ -42,6 +42,7 @@ from p2p_aios.system.terminal import escape
 from p2p_aios.tables.names import column_key, default_name, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
+from p2p_aios.tables.times import find_frequency
 from p2p_aios.types.studies import StudySite
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import invite, page_of
@@ -283,12 +284,13 @@ def _as_file(
 
 
 def _flatten(frame: Any) -> pa.Table:
-    """Intervals, periods and other objects become text, as they are printed."""
+    """Intervals and other objects become text, as they are printed."""
     table = as_table(frame)
     given = [cells for _, cells in frame.items()] if hasattr(frame, "items") else None
     for place, (name, column) in enumerate(zip(table.column_names, table.columns, strict=True)):
         kind = column.type.value_type if pa.types.is_dictionary(column.type) else column.type
-        if pa.types.is_nested(kind) or isinstance(kind, pa.BaseExtensionType):
+        is_object = isinstance(kind, pa.BaseExtensionType) and not find_frequency(column.type)
+        if pa.types.is_nested(kind) or is_object:
             cells = given[place] if given else column
             cells = pa.array([*map(str, cells)], pa.string(), mask=column.is_null().to_numpy())
             table = table.set_column(place, name, cells)

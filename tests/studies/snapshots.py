@@ -13,7 +13,7 @@ from compute.contributor.studies.used_rows import UsedRows
 from compute.sdk.studies import order_study
 from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import order_cohort
-from compute.studies.registry import find_algorithm, keeps_apart
+from compute.studies.registry import find_algorithm, keeps_apart, reads_types
 from compute.studies.rows import RowNeeds
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.tables.options import TableOptions
@@ -34,7 +34,8 @@ def run_on_files(paths, name, version=None, **options):
     """The result of a study with one site for each file."""
     order, sites = order_study(name, **options), []
     kind = replace(order.kind, version=version or order.kind.version)
-    needs, cohort = replace(order.needs, keeps_apart=keeps_apart(kind)), read_cohort(order.cohort)
+    needs = replace(order.needs, keeps_apart=keeps_apart(kind), reads_types=reads_types(kind))
+    cohort = read_cohort(order.cohort)
     for path in paths:
         folder, origin = Path(mkdtemp(dir=path.parent)), DataOrigin(path, TableUse(), "")
         snapshot = take_snapshot(folder, origin, KEY, needs, cohort, UsedRows(path.parent / "used"))

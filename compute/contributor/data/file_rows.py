@@ -33,6 +33,7 @@ from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import PANDAS_INDEX, LoadedTable, TablePurpose, type_cells
 from p2p_aios.tables.rows import only_values
+from p2p_aios.tables.times import with_periods
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,7 +236,7 @@ def as_written(
         names = list(name_columns(path, names, options.names))
     key = find_numbering(names, cells.separator)
     lines = np.arange(1, cells.table.num_rows + 1) if cells.lines is None else cells.lines
-    table = cells.table.rename_columns(names)
+    table = with_periods(cells.table).rename_columns(names)
     loaded = LoadedTable(path, table, lines, cells.unit, tuple(notes), key, cells.codebooks)
     return WrittenTable(
         loaded,

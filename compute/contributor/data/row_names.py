@@ -17,6 +17,7 @@ import pyarrow as pa
 from compute.features import cells
 from compute.privacy.accounts import DataNames
 from p2p_aios.tables.names import column_key
+from p2p_aios.tables.times import as_steps
 
 BANDS: Final = 16
 BAND_HASHES: Final = 4
@@ -57,6 +58,7 @@ def _hash_rows(table: pa.Table) -> _Words:
 
 def _words_of(column: pa.ChunkedArray) -> _Words:
     """Equal for a value in all formats of files."""
+    column = as_steps(column)  # Accounts of release 0.14.0 know periods as these.
     kind = column.type
     is_date = pa.types.is_date(kind) or pa.types.is_timestamp(kind)
     if is_date or pa.types.is_integer(kind) or pa.types.is_floating(kind):

@@ -69,6 +69,7 @@ def _apply(
     from compute.contributor.data.task_rows import apply_features
     from compute.features.api import decode_features, inputs_of
     from compute.features.document import NumberLabel
+    from p2p_aios.tables.times import with_periods
 
     document = decode_features(use.document)
     y = data.y.view(np.float64) if isinstance(document.label, NumberLabel) else data.y
@@ -78,7 +79,7 @@ def _apply(
     batches = read_batches(order.table, use.columns, fetch, order.use.mapping, rows_max)
     # The rows of a user may be anywhere in the table.
     for together in ([own] for own in batches) if inputs_of(document).is_by_row else [[*batches]]:
-        part = pa.Table.from_batches(together)
+        part = with_periods(pa.Table.from_batches(together))
         applied = apply_features(
             document,
             part,

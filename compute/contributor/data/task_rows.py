@@ -119,7 +119,9 @@ def apply_features(
     table = table.rename_columns(document.column_names)
     if not kind.is_by_row:
         return _apply_baskets(document, table)
-    notes: list[str] = []
+    columns = TableColumns(table, document)
+    notes = [*columns.doubt_types(document)]
+    table = pa.table(columns.require(table.column_names), table.column_names)
     if is_strict:
         table = _without_odd_columns(table, kind.codes, notes)
     with naming_cell(document.label.name):
@@ -141,8 +143,8 @@ def apply_features(
         if count > UNKNOWN_SHARES[0] * len(x):
             notes.append(f"many values of {quoted(name)} are none of the task's categories")
     data = LocalData(x, _labels(document, kept, is_blank), find_groups(document, kept))
-    columns = columns_of(document.fairness)
-    for column, own in zip(columns, group_ranges(columns), strict=True):
+    sensitive = columns_of(document.fairness)
+    for column, own in zip(sensitive, group_ranges(sensitive), strict=True):
         if np.count_nonzero(data.groups == own[-1]) > UNKNOWN_SHARES[0] * len(x):
             notes.append(
                 f"many values of {quoted(column.name)} are in none of the task's groups, "

@@ -6,7 +6,7 @@ The manifest is written last, so a snapshot is either whole or absent. Call all 
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from shutil import rmtree
@@ -33,7 +33,8 @@ from compute.contributor.studies.derived_sketches import DerivedSketcher
 from compute.contributor.studies.identifiers import RepeatCounter, word_repeated, word_untold
 from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
 from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
-from compute.contributor.studies.source import list_offered, map_table, open_source
+from compute.contributor.studies.source import hiding_cause, list_offered, map_table, open_source
+from compute.contributor.studies.times import TimeColumns, replace_columns
 from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
 from compute.contributor.studies.written import (
     derive_written,
@@ -42,6 +43,7 @@ from compute.contributor.studies.written import (
     read_written_cells,
 )
 from compute.features.api import TableColumns
+from compute.features.document import TypedColumn
 from compute.studies.cohort import Cohort
 from compute.studies.derived.codes import decode_codebooks, encode_codebooks
 from compute.studies.derived.conducting import find_checked
@@ -65,7 +67,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.system.files import sync_folder, write_new
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.tables.names import column_key, listed
@@ -91,6 +93,7 @@ class SnapshotManifest:
     repeated: Annotated[RepeatedIdentifier | None, Since(4)] = None
     codebooks: Annotated[Annotated[str, Size(1, 1 << 28)] | None, Since(5)] = None
     respelled: Annotated[DataTexts, Since(5)] = ()
+    types: Annotated[tuple[TypedColumn, ...], Size(0, 1 << 16), Since(6)] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +132,7 @@ class RowSnapshot:
             repeated=manifest.repeated,
             codebooks=decode_codebooks(manifest.codebooks or "{}"),
             respelled=manifest.respelled,
+            types={column_key(column.name): column.type for column in manifest.types},
         )
 
 
@@ -172,8 +176,10 @@ def _copy_written(
     on_note: Callable[[str], None],
 ) -> SnapshotManifest:
     """The owner is told the size of the whole table, so that no approval depends on a cell."""
-    with _hiding_cause(origin, stamp_place(origin.place)):
-        table = read_written_cells(origin, reader, folder, keeps_apart=needs.keeps_apart)
+    with hiding_cause(origin, stamp_place(origin.place)):
+        table = read_written_cells(
+            origin, reader, folder, keeps_apart=needs.keeps_apart, reads_types=needs.reads_types
+        )
         version = hash_version(origin)
     wanted, offered = needs.columns or (), table.column_names
     derived = fit_header(cohort.derived, offered)
@@ -208,19 +214,20 @@ def _copy_typed(
 ) -> SnapshotManifest:
     stamp = stamp_place(origin.place)
     with ExitStack() as stack:
-        with _hiding_cause(origin, stamp):
+        with hiding_cause(origin, stamp):
             source = open_source(origin, reader, folder, keeps_apart=needs.keeps_apart)
-            table = _scan(stack.enter_context(source), origin, needs, cohort)
+            times = TimeColumns(stack.enter_context(source), needs)
+            table = _scan(times.source, origin, needs, cohort)
             offered = list_offered(origin, table)
         for note in table.notes:
             on_note(note)
         try:
-            selection = _RowSelection(table, offered, origin, needs, cohort)
+            selection = _RowSelection(table, times, offered, origin, needs, cohort)
         except Invalid:
-            with _hiding_cause(origin, stamp):
+            with hiding_cause(origin, stamp):
                 stack.close()
             raise
-        with _hiding_cause(origin, stamp), stack.pop_all():
+        with hiding_cause(origin, stamp), stack.pop_all():
             manifest = selection.write(folder, memory, terms)
     for note in selection.list_notes():
         on_note(note)
@@ -253,10 +260,11 @@ def check_table(
     opened = nullcontext(open_folder(path, options)) if has_images(path) else None
     with opened or open_untyped(path, options) as source:
         origin = DataOrigin(path, TableUse(mapping=mapping), "")
-        table = _scan(map_table(source, mapping), origin, needs, cohort)
-        notes = list(table.notes)
+        times = TimeColumns(map_table(source, mapping), needs)
+        table = _scan(times.source, origin, needs, cohort)
+        offered, notes = list_offered(origin, table), list(table.notes)
         try:
-            selection = _RowSelection(table, list_offered(origin, table), origin, needs, cohort)
+            selection = _RowSelection(table, times, offered, origin, needs, cohort)
         except Invalid as fault:
             raise Invalid(fault.code, "; ".join([f"{path}: {fault.message}", *notes])) from None
         if (repeated := selection.rehearse()) and not needs.privacy:
@@ -289,6 +297,7 @@ class _RowSelection:
     def __init__(
         self,
         table: ScannedTable,
+        times: TimeColumns,
         offered: list[str],
         origin: DataOrigin,
         needs: RowNeeds,
@@ -296,7 +305,7 @@ class _RowSelection:
     ) -> None:
         """Raises as `StudyCells` and its `check`."""
         self._origin, self._needs, self._cohort = origin, needs, cohort
-        self._table, self._offered = table, offered
+        self._table, self._times, self._offered = table, times, offered
         self.cells = StudyCells(table, offered, cohort.derived, needs)
         self.cells.check(cohort)
         self._names = _match_columns(needs, [*self.cells.kinds])
@@ -354,9 +363,10 @@ class _RowSelection:
         counts, repeated = self._counter.finish(), self.repeats.find_most(self._offered)
         books = encode_codebooks(self._books) if self._books else None
         twice = tuple(name for name, own in self._names.items() if own in self.cells.respelled)
-        return SnapshotManifest(
+        manifest = SnapshotManifest(
             digests, columns, kinds, self._incomplete, use, told, counts, repeated, books, twice
         )
+        return replace(manifest, types=self._times.list_types(self._table, self._names))
 
     def rehearse(self) -> RepeatedIdentifier | None:
         """Count `undefined`, and the identifiers that no result would name, without copying."""
@@ -402,8 +412,9 @@ class _RowSelection:
         of_derived: list[DerivedSketcher],
     ) -> Iterator[pa.Table]:
         label = self._find_label()
-        for typed, rows in self.cells.parts(*self.hidden):
-            source = self._choose_cells(typed, rows)
+        parts = zip(self.cells.parts(*self.hidden), self._times.parts(self._offered), strict=False)
+        for (typed, rows), (stored, former) in parts:
+            source = self._times.prepare(self._choose_cells(typed, rows), stored)
             self._count_undefined(rows)
             columns = {
                 name: pa.nulls(len(rows)) if self.kinds[name] == "absent" else source[own]
@@ -417,7 +428,7 @@ class _RowSelection:
             self._count += int(is_used.sum())
             self._incomplete += int(is_selected.sum() - is_used.sum())
             self.repeats.add(typed, is_used)
-            merged = self.cells.merge(typed, rows)
+            merged = replace_columns(self.cells.merge(typed, rows), former)
             for used, cohort, derived in zip(of_used, of_cohort, of_derived, strict=True):
                 hashes = used.hash_rows(merged)
                 used.add(hashes, is_used)
@@ -471,23 +482,3 @@ def _write_chunks(
 
 def _chunk_path(folder: Path, number: int) -> Path:
     return folder / f"{number}.arrow"
-
-
-@contextmanager
-def _hiding_cause(origin: DataOrigin, stamp: tuple[int, ...] | None) -> Iterator[None]:
-    """Replace the reader's errors, which name paths, lines, and columns that are not offered."""
-    try:
-        yield
-    except (AiosError, pa.ArrowException) as fault:
-        # Arrow's messages may repeat a cell.
-        why = fault if isinstance(fault, AiosError) else type(fault).__name__
-        log.warning("the data cannot be read for a study: %s", why)
-        is_early = isinstance(fault, Invalid) and fault.has(Trait.EARLY)
-        may_come = not isinstance(origin.place, Path) and (
-            is_early or isinstance(fault, Unavailable)
-        )
-        if may_come or stamp != stamp_place(origin.place):
-            raise Unavailable("data_awaited", "the site's data is not ready") from None
-        raise Invalid(
-            "data_unreadable", "the site cannot read its data; its log says why"
-        ) from None

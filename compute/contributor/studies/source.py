@@ -1,6 +1,7 @@
 """A contributor's file, dataset or folder of images as a table in parts, however large it is."""
 
 import json
+import logging
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -13,6 +14,7 @@ from typing import IO, Final
 import pyarrow as pa
 import trio
 
+from compute.contributor.data.changes import stamp_place
 from compute.contributor.data.file_rows import find_numbering, options_for, other_readings
 from compute.contributor.data.mapping import TableMapping
 from compute.contributor.data.origin import (
@@ -25,15 +27,18 @@ from compute.contributor.data.origin import (
 )
 from compute.contributor.data.row_names import name_parts
 from compute.contributor.studies.images import open_folder
+from compute.contributor.studies.times import SPELLED_TYPE
 from compute.privacy.accounts import DataNames, name_cids, name_place
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.tables.names import find_columns
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable, open_untyped
 
 LINE_BYTES_MAX: Final = 128 << 20
 """The size of a batch of a dataset's rows, as JSON."""
+
+log = logging.getLogger(__name__)
 
 
 @contextmanager
@@ -55,6 +60,26 @@ def open_source(
             yield UntypedTable(
                 Path("the dataset"), partial(_read_spool, spool), options, keeps_apart=keeps_apart
             )
+
+
+@contextmanager
+def hiding_cause(origin: DataOrigin, stamp: tuple[int, ...] | None) -> Iterator[None]:
+    """Replace the reader's errors, which name paths, lines, and columns that are not offered."""
+    try:
+        yield
+    except (AiosError, pa.ArrowException) as fault:
+        # Arrow's messages may repeat a cell.
+        why = fault if isinstance(fault, AiosError) else type(fault).__name__
+        log.warning("the data cannot be read for a study: %s", why)
+        is_early = isinstance(fault, Invalid) and fault.has(Trait.EARLY)
+        may_come = not isinstance(origin.place, Path) and (
+            is_early or isinstance(fault, Unavailable)
+        )
+        if may_come or stamp != stamp_place(origin.place):
+            raise Unavailable("data_awaited", "the site's data is not ready") from None
+        raise Invalid(
+            "data_unreadable", "the site cannot read its data; its log says why"
+        ) from None
 
 
 def list_offered(origin: DataOrigin, table: ScannedTable) -> list[str]:
@@ -145,7 +170,11 @@ def _read_spool(spool: IO[bytes]) -> Iterator[pa.Table]:
     while line := spool.readline(LINE_BYTES_MAX):
         try:
             columns = dict(json.loads(line))
-            yield pa.table({name: pa.array(cells, pa.string()) for name, cells in columns.items()})
+            spelled = dict(columns.pop("", {}))
+            marks = {name: {SPELLED_TYPE: str(kind)} for name, kind in spelled.items()}
+            heads = [pa.field(name, pa.string(), metadata=marks.get(name)) for name in columns]
+            arrays = [pa.array(cells, pa.string()) for cells in columns.values()]
+            yield pa.table(arrays, schema=pa.schema(heads))
         except (ValueError, TypeError, RecursionError):
             raise Invalid(
                 "data_malformed", "the dataset's rows are too long, or no table"

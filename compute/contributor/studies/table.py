@@ -13,7 +13,7 @@ from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.cohort import read_cohort
-from compute.studies.registry import find_algorithm, keeps_apart, read_asked
+from compute.studies.registry import find_algorithm, keeps_apart, read_asked, reads_types
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.studies import SubmitStudy
@@ -50,7 +50,11 @@ class TableInput:
             shutil.rmtree(self._folder)
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
         asked = read_asked(spec)
-        needs = replace(algorithm.needs(asked), keeps_apart=keeps_apart(spec.kind))
+        needs = replace(
+            algorithm.needs(asked),
+            keeps_apart=keeps_apart(spec.kind),
+            reads_types=reads_types(spec.kind),
+        )
         terms = algorithm.terms(asked)
         try:
             # Before the snapshot, because its refusals tell something about the rows.

@@ -16,7 +16,8 @@ from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.cells import LEVEL_WORDS, word_lost_na
 from compute.contributor.studies.source import open_source
-from compute.features.api import MISSING_KEYS
+from compute.contributor.studies.times import restore_types
+from compute.features.api import MISSING_KEYS, plain_types
 from compute.features.cells import TEXT_CHARS_MAX, as_text, map_cells, reads_as_moment, value_key
 from compute.studies.cohort import CohortTerm, as_date, as_number
 from compute.studies.derived.codes import (
@@ -40,22 +41,40 @@ _TIME_ENDING: Final = re.compile(r"([T ]\d\d:\d\d:\d\d)(\.\d+)?Z?$")
 
 
 def read_written_cells(
-    origin: DataOrigin, reader: KeyPair, scratch: Path, *, keeps_apart: bool = True
+    origin: DataOrigin,
+    reader: KeyPair,
+    scratch: Path,
+    *,
+    keeps_apart: bool = True,
+    reads_types: bool = True,
 ) -> pa.Table:
     """The offered columns as text, with codebooks. Raises as `load_strictly` and `open_source`."""
     if isinstance(origin.place, Path) and not origin.place.is_dir():
-        return read_written_file(origin.place, origin.use, origin.reading, keeps_apart=keeps_apart)
+        return read_written_file(
+            origin.place,
+            origin.use,
+            origin.reading,
+            keeps_apart=keeps_apart,
+            reads_types=reads_types,
+        )
     with open_source(origin, reader, scratch) as source:
-        table = _as_texts(pa.concat_tables(source.read(), promote_options="default"))
+        parts = map(restore_types, source.read()) if reads_types else source.read()
+        table = _as_texts(plain_types(pa.concat_tables(parts, promote_options="default")))
     return attach_codebooks(table, {}) if keeps_apart else table
 
 
 def read_written_file(
-    path: Path, use: TableUse, reading: TableOptions, *, keeps_apart: bool = True
+    path: Path,
+    use: TableUse,
+    reading: TableOptions,
+    *,
+    keeps_apart: bool = True,
+    reads_types: bool = True,
 ) -> pa.Table:
     written = load_strictly(path, replace(use, label=""), reading, keeps_apart=keeps_apart)
     spelling = replace(written.spelling, is_for_notations=True)
-    table = _as_texts(written.spelled(spelling).select(written.features))
+    table = written.spelled(spelling).select(written.features)
+    table = _as_texts(plain_types(table) if reads_types else table)
     books = written.loaded.codebooks
     offered = {name: books[name] for name in written.features if name in books}
     return attach_codebooks(table, offered) if keeps_apart else table

@@ -46,6 +46,5 @@ def traits_of(family: AllowedFamily, features: FeaturesDocument) -> ExportTraits
         files,
         table_outputs=table_outputs,
         ignores_tails=bool(recipe.forest),
-        has_booleans=True,
         use=use,
     )

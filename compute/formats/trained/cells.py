@@ -16,6 +16,7 @@ from compute.features.api import (
     number_levels,
     read_unscaled,
     read_values,
+    stamp_features,
 )
 from compute.features.cells import CellUnfit, as_text, read_numbers, value_key
 from compute.features.document import (
@@ -53,8 +54,11 @@ def find_inputs(document: FeaturesDocument, header: pa.Table) -> list[tuple[str,
 def features_for_workers(document: FeaturesDocument) -> FeaturesDocument:
     """Make a document of version 1 or 2 with the same outputs: workers read no later one.
 
-    Literal levels are named by their places, as `SentColumn.encode` sends them.
+    Literal levels are named by their places, as `SentColumn.encode` sends them. Types concern only
+    the buyer, who sends durations as seconds.
     """
+    if document.types:
+        document = stamp_features(replace(document, types=None))
     if document.version <= 2:
         return document
     label, features = document.label, list(document.features)

@@ -29,8 +29,14 @@ from compute.batch.api import (
     predicted_cells,
     read_threshold,
 )
-from compute.export.api import OddValueTally, TrainedModel, prediction_names
-from compute.features.api import inputs_of, naming_cell
+from compute.export.api import (
+    OddValueTally,
+    TrainedModel,
+    has_own_type,
+    prediction_names,
+    type_predictions,
+)
+from compute.features.api import doubt_type, inputs_of, naming_cell, read_typed
 from compute.formats.trained.cells import SentColumn, find_inputs
 from compute.formats.trained.model import TrainedFolder
 from p2p_aios.tables.names import column_key, quoted
@@ -51,6 +57,10 @@ class TrainedPredictTask(TableTask):
 
     def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
         return replace(super().with_oldest_rules(path, options), version=self.older_versions[0])
+
+    def needs_types(self, path: Path, options: ReadingOptions) -> bool:
+        features = self._trained.features
+        return bool(features.types) or has_own_type(features) or super().needs_types(path, options)
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         source = self.open_input(path, options, notes)
@@ -80,9 +90,8 @@ class TrainedPredictTask(TableTask):
         return np.stack([sizes, results, self.model.row_work + BYTE_WORK * sizes], axis=1)
 
     def columns(self, options: ReadingOptions) -> ResultColumns:
-        return _PredictionColumns(
-            self._trained.with_decision(options.positive, read_threshold(options))
-        )
+        model = self._trained.with_decision(options.positive, read_threshold(options))
+        return _PredictionColumns(model, is_typed=self.reads_types and has_own_type(model.features))
 
     @property
     def _trained(self) -> TrainedModel:
@@ -92,7 +101,8 @@ class TrainedPredictTask(TableTask):
 class _PredictionColumns:
     is_prediction = True
 
-    def __init__(self, model: TrainedModel) -> None:
+    def __init__(self, model: TrainedModel, *, is_typed: bool) -> None:
+        self._is_typed = is_typed
         self.names: Sequence[str] = prediction_names(model)
         self._model, self._width = model, max(1, len(model.classes))
         self.value_bytes = 4 * self._width
@@ -102,7 +112,11 @@ class _PredictionColumns:
 
     def cells(self, values: bytes, is_csv: bool) -> list[pa.Array]:
         outputs = np.frombuffer(values, "<i4").reshape(-1, self._width)
-        return predicted_cells(self._model.read_outputs(outputs), is_csv)
+        predicted = self._model.read_outputs(outputs)
+        cells = predicted_cells(predicted, is_csv)
+        if self._is_typed and not is_csv:
+            cells[0] = type_predictions(self._model.features, predicted.values)
+        return cells
 
 
 def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Questions:
@@ -113,13 +127,16 @@ def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Q
     scanned = table.scan(unsettled.__contains__, codes)
     columns = [SentColumn(scanned, name, use, features.missing) for name, _, use in inputs]
     odd, start = OddValueTally(features, model.traits.ignores_tails), 0
+    doubts: dict[str, None] = {}
     rows_max = 1 + OUTPUTS_AT_ONCE // max(1, len(model.classes))
     for part in table.slice(scanned, [name for name, _, _ in inputs], rows_max, is_coded=True):
         spelled, sent = {}, {}
         errors: dict[int, RowError] = {}
-        for (name, key, _), column in zip(inputs, columns, strict=True):
+        for (name, key, use), column in zip(inputs, columns, strict=True):
+            doubts |= dict.fromkeys(doubt_type(features, use, part[name]))
+            given = read_typed(features, key, part[name]) if table.reads_types else part[name]
             with naming_cell(name, start):
-                spelled[key] = column.spell(part[name])
+                spelled[key] = column.spell(given)
             sent[key] = column.encode(spelled[key])
             unfit = column.find_unfit(spelled[key])
             for row, cell in enumerate(spelled[key].to_pylist() if unfit else ()):
@@ -131,7 +148,7 @@ def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Q
             odd.add(cells.take(good) if block.errors else cells, start + good)
         yield block
         start += len(part)
-    notes += odd.describe()
+    notes += [*doubts, *odd.describe()]
 
 
 def _predict(model: TrainedModel, records: Sequence[Json]) -> list[RowResult]:

@@ -20,6 +20,7 @@ from compute.features.api import (
     identify,
     input_columns,
     inputs_of,
+    marked_type,
     may_number_persons,
     naming_cell,
     read_labels,
@@ -30,6 +31,7 @@ from compute.features.api import (
 from compute.features.cells import CellUnfit, value_key
 from compute.features.document import (
     ClassLabel,
+    ColumnType,
     Feature,
     FeaturesDocument,
     NumberFeature,
@@ -70,10 +72,17 @@ class TrainingExamples:
 
 
 def prepare_examples(
-    source: Any, options: FitOptions, warn: OnWarning, repeats: int | None = None
+    source: Any,
+    options: FitOptions,
+    warn: OnWarning,
+    repeats: int | None = None,
+    *,
+    reads_types: bool = True,
 ) -> TrainingExamples:
-    """Read and prepare the rows. `repeats` and the errors are those of `plan_training`."""
-    wishes = replace(as_wishes(options), is_legacy=repeats == FIRST_TRAINING_VERSION)
+    """Read and prepare the rows. The last two arguments and the errors are as `plan_training`'s."""
+    is_legacy = repeats == FIRST_TRAINING_VERSION
+    reads_types = reads_types and not is_legacy
+    wishes = replace(as_wishes(options), is_legacy=is_legacy, reads_types=reads_types)
     whole, planner = _read_table(source, options, wishes, warn), planner_for(wishes)
     person, doubts = options.person, list[str]()
     if person is None and repeats is None:
@@ -157,7 +166,9 @@ def _read_table(
             "one table, so join its shards into one file",
         )
     texts = frozenset(form.texts if form else ())
-    purpose = TablePurpose(texts=texts, label=label, keeps_apart=not wishes.is_legacy)
+    purpose = TablePurpose(
+        texts=texts, label=label, keeps_apart=not wishes.is_legacy, reads_types=wishes.reads_types
+    )
     loaded = load_rows(source, options.reading, purpose=purpose)
     ignored = loaded.find(*options.ignore)
     if options.base:  # They must not become a part of a chat, but one may name the persons.
@@ -292,7 +303,8 @@ def _check_label(
     if isinstance(label, ClassLabel) and 2 * len(label.classes) > len(labels):
         counts = f"{len(label.classes):,} classes in {len(labels):,} rows"
         raise Invalid("label_unfit", f"the label {name} has {counts}, like an identifier")
-    if isinstance(label, NumberLabel) and not options.goal:
+    is_duration = marked_type(features, label.name) == ColumnType.DURATION
+    if isinstance(label, NumberLabel) and not (options.goal or is_duration):
         cells = pa.table(TableColumns(table, features).require([label.name]), [label.name])
         if identifier := identify(summarize(cells).columns[0]):
             advice = "if it is an amount, say --goal regression"

@@ -51,11 +51,13 @@ def plan_training(
     part_ms: int = PART_MS,
     *,
     repeats: int | None = None,
+    reads_types: bool = True,
 ) -> FitPlan:
     """Plan a training from a path, or from what `as_table` takes.
 
     part_ms: the counted work of a part, which has at least one step. It changes no weight.
     repeats: the version of the folder whose training this repeats. Its options name its person.
+    reads_types: False plans as AIOS 0.14.0 did; see `TaskWishes`.
     Raises Invalid: `wish_malformed`, `label_unfit`, `cell_unfit`, `too_few_rows`, `too_many_rows`,
     `training_too_large`, and as `load_table`, `choose_features` and `open_base`.
     """
@@ -65,7 +67,7 @@ def plan_training(
     if options.base and open_base(options.base, on_step, check=check).head:
         warnings.append(HEAD_UNUSED)
     on_step("preparing the rows", 0)
-    examples = prepare_examples(source, options, warnings.append, repeats)
+    examples = prepare_examples(source, options, warnings.append, repeats, reads_types=reads_types)
     options = replace(options, person=examples.person)
     warnings += examples.doubts
     on_step("preparing the rows", 0.7)

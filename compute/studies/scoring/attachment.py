@@ -5,7 +5,13 @@ from typing import Annotated, Final
 
 from compute.exact.parameters import read_model, write_parameters
 from compute.export.api import AllowedFamily, TrainedModel, classes_of
-from compute.features.api import check_features_fit, decode_features, encode_features, inputs_of
+from compute.features.api import (
+    check_features_fit,
+    decode_features,
+    encode_features,
+    fall_back,
+    inputs_of,
+)
 from compute.features.document import (
     COLUMNS_MAX,
     AnswerLabel,
@@ -67,7 +73,9 @@ class ModelOutline:
 def pack_model(model: TrainedModel) -> tuple[ModelOutline, bytes]:
     """Raises Invalid: `study_model_unfit`, `study_too_large`."""
     family, weights = model.family, write_parameters(model.parameters)
-    packed = AttachedModel(family.spec, encode_features(model.features), family.documents, weights)
+    # Without the types that change no reading, the sites of release 0.14.0 can score it.
+    features, _ = fall_back(model.features, 3) or (model.features, [])
+    packed = AttachedModel(family.spec, encode_features(features), family.documents, weights)
     if len(attachment := schema.encode(packed)) > ATTACHMENT_BYTES_MAX:
         raise Invalid("study_too_large", f"a model may have {ATTACHMENT_BYTES_MAX >> 20} MiB")
     return outline_model(attachment, weights, model.features), attachment

@@ -12,7 +12,14 @@ from compute.exact.forward import cross_entropy
 from compute.exact.quantize import ONE, Float64s, Int32s
 from compute.export.api import TrainedModel
 from compute.fairness.tally import Decisions, decide, positive_of
-from compute.features.api import TableColumns, inputs_of, number_groups, read_labels
+from compute.features.api import (
+    TableColumns,
+    inputs_of,
+    number_groups,
+    plain_types,
+    read_labels,
+    read_typed,
+)
 from compute.features.document import COLUMNS_MAX, FeatureText
 from compute.models.decision import softmax
 from compute.models.metrics import log_odds
@@ -27,6 +34,7 @@ from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.codebooks import merge_unknown
 from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.tables.times import with_periods
 from p2p_aios.types.fairness import SENSITIVE_MAX, FairnessTerms, SensitiveColumns, count_groups
 
 UNIT: Final = 1 << 128
@@ -255,7 +263,9 @@ class CountHolders:
 
 
 def _groups_of(settings: ScoreSettings, columns: SensitiveColumns, table: pa.Table) -> Decisions:
-    return number_groups(FairnessTerms(columns, ""), TableColumns(table), settings.model.missing)
+    return number_groups(
+        FairnessTerms(columns, ""), TableColumns(plain_types(table)), settings.model.missing
+    )
 
 
 def add_attached(settings: ScoreSettings, question: ScoreQuestion, rows: SiteRows) -> list[int]:
@@ -291,9 +301,10 @@ def _add_labelled(
         name = TableColumns(chunk.table).spelling(label.name)
         levels = inputs_of(model.features).purpose.levels
         learned = {**levels, column_key(label.name): settings.model.classes}
-        cells = merge_unknown(chunk.table, codebooks, learned, [])
+        cells = merge_unknown(with_periods(chunk.table), codebooks, learned, [])
         try:
-            truth, is_labelled = read_labels(label, cells[name], settings.model.missing)
+            given = read_typed(model.features, model.features.label.name, cells[name])
+            truth, is_labelled = read_labels(label, given, settings.model.missing)
             if (np.abs(truth) > LABEL_MAX * float(settings.model.scale)).any():
                 raise Invalid("cell_unfit", "a label is too large", column=label.name)
             table = cells.drop_columns([name]).filter(is_labelled)

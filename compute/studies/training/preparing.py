@@ -23,6 +23,7 @@ from compute.features.api import (
     choose_terms,
     find_groups,
     input_columns,
+    mark_types,
     name_columns,
     scale_numbers,
     sort_classes,
@@ -147,7 +148,7 @@ def settle_features(
     if study.version > 2:
         study.warnings.extend(doubt_features(features))
         study.warnings.extend(doubt_fractions(*inputs))
-    return stamp_features(sort_classes(features))
+    return mark_types(stamp_features(sort_classes(features)), study.types)
 
 
 def choose_goal(

@@ -87,3 +87,5 @@ LEARNING_4: Final = replace(LEARNING_3, version=4, upgrade=keep_state)
 """No rule changes. Panels and juries read recipes that name version 2 of the exact pass."""
 LEARNING_5: Final = replace(LEARNING_4, version=5)
 """No rule changes. Panels and juries read features of version 3."""
+LEARNING_6: Final = replace(LEARNING_5, version=6)
+"""No rule changes. Panels and juries read features of version 4."""

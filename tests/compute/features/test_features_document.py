@@ -84,9 +84,9 @@ def test_a_small_document_cannot_ask_for_much_memory():
 
 def test_a_newer_version_says_so():
     with pytest.raises(Invalid, match="features_too_new"):
-        decode_features(cbor.encode([4, "anything"]))
+        decode_features(cbor.encode([5, "anything"]))
     with pytest.raises(Invalid, match="features_too_new"):
-        parse_features({"version": 4})
+        parse_features({"version": 5})
 
 
 def test_damaged_bytes_are_refused_or_usable():

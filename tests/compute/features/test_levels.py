@@ -197,9 +197,11 @@ def test_a_new_batch_keeps_long_identifiers_and_an_earlier_one_its_rows(tmp_path
         choose_model("predict", tmp_path / "model"),
         ReadingOptions(keep=("id",)),
     )
-    assert chosen.with_oldest_rules(path, options).request_reader is RequestReader.SECOND
+    assert chosen.with_oldest_rules(path, ReadingOptions()).request_reader is RequestReader.SECOND
+    assert chosen.with_oldest_rules(path, options).request_reader is RequestReader.THIRD
     plain = chosen.with_oldest_rules(tmp_path / "train.csv", options)
     assert plain.request_reader is RequestReader.FIRST
-    for reader, last in (RequestReader.FIRST, 1e30), (RequestReader.SECOND, str(10**30 + 1)):
+    for reader in RequestReader:
+        last = 1e30 if reader is RequestReader.FIRST else str(10**30 + 1)
         *_, row = read_rows(path, replace(chosen, request_reader=reader), options)
         assert row.kept[0].as_py() == last

@@ -140,7 +140,7 @@ def _repeats(settings: NetworkSettings, _attachment: bytes) -> Repeatability:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("fedavg", 3),
+    StudyKind("fedavg", 4),
     NetworkSettings,
     make_settings,
     needs,

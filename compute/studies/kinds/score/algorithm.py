@@ -119,7 +119,7 @@ def needs(settings: ScoreSettings) -> RowNeeds:
     complete = (label, images) if images else (label,)
     shown = label if images else None
     read = RowNeeds(columns, complete, verbatim=True, settled=settled, images=images, label=shown)
-    return replace(read, literal=settings.literal_columns)
+    return replace(read, literal=settings.literal_columns, has_features=True)
 
 
 def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
@@ -284,7 +284,7 @@ def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
 
 
 ALGORITHM: Final[Algorithm[ScoreSettings]] = Algorithm(
-    StudyKind("score", 3),
+    StudyKind("score", 4),
     ScoreSettingsV3,
     make_request,
     needs,

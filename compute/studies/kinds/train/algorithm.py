@@ -183,7 +183,7 @@ def _own_consent(settings: TrainSettings) -> str:
 
 
 ALGORITHM: Final[Algorithm[TrainSettings]] = Algorithm(
-    StudyKind("train", 3),
+    StudyKind("train", 4),
     TrainSettingsV2,
     _settle,
     needs,

@@ -106,7 +106,7 @@ class CompareAtHome:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("train-private", 2),
+    StudyKind("train-private", 3),
     PrivateSettings,
     make_private,
     needs,

@@ -25,10 +25,13 @@ from compute.features.api import (
     choose_features,
     encode_features,
     input_columns,
+    mark_types,
     ordered,
+    plain_types,
     sort_classes,
     stamp_features,
     summarize,
+    time_type,
 )
 from compute.features.cells import value_key
 from compute.privacy.budget import DELTA, limit_of
@@ -53,6 +56,7 @@ from p2p_aios.codec.schema import encode
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, find_columns, quoted
+from p2p_aios.tables.times import is_counted
 
 ROUNDS: Final = 40
 PUBLIC_ROWS_MIN: Final = 40
@@ -122,17 +126,21 @@ def _fit_public(
 ) -> d.FeaturesDocument:
     if len(table) < PUBLIC_ROWS_MIN:
         raise _wrong(f"--public needs at least {PUBLIC_ROWS_MIN} rows; or use --schema")
-    document = choose_features(summarize(table.select(names), choices), names[0], choices).document
+    choices = replace(choices, times=[head.name for head in table.schema if is_counted(head.type)])
+    summary = summarize(plain_types(table.select(names)), choices)
+    document = choose_features(summary, names[0], choices).document
     label = document.label
     if counts and isinstance(label, d.NumberLabel):
         label = replace(label, center="0", scale=label.center if float(label.center) > 0 else "1")
     kept = (use for use in document.features if not isinstance(use, d.TextFeature))
-    return replace(document, label=label, features=tuple(kept))
+    document = replace(document, label=label, features=tuple(kept))
+    types = {column_key(head.name): time_type(head.type) for head in table.schema}
+    return mark_types(document, {key: kind for key, kind in types.items() if kind})
 
 
 def _fit_start(reader: PrivateReader, public: pa.Table) -> bytes:
     names, columns = reader.features.column_names, input_columns(reader.features)
-    rows = reader.code(pa.table(TableColumns(public).require(names), names))
+    rows = reader.code(pa.table(TableColumns(plain_types(public)).require(names), names))
     shape, cuts = shape_of(reader.features, reader.settings.counts), ((),) * len(columns)
     table = PooledTable(*shape, columns, cuts, len(rows.labels), tuple(range(FOLDS)), 1)
     model = cast(LinearModel, at_home(fit_linear(table), rows).final)

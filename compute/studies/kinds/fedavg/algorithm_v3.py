@@ -1,0 +1,9 @@
+"""Version 3 of `fedavg`, for the studies and sites of release 0.14.0."""
+
+from dataclasses import replace
+from typing import Final
+
+from compute.studies.kinds.fedavg import algorithm
+from p2p_aios.types.studies import StudyKind
+
+ALGORITHM: Final = replace(algorithm.ALGORITHM, kind=StudyKind("fedavg", 3))

@@ -1,0 +1,99 @@
+"""Durations, periods and time zones at the sites of a study."""
+
+from dataclasses import replace
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from compute.features.document import ColumnType, TypedColumn
+from compute.planning.training_job import plan_training
+from compute.sdk.trainings import FitOptions, open_training
+from compute.studies.registry import find_algorithm
+from compute.studies.rows import RowNeeds
+from compute.studies.training.outcome import unpack_outcome
+from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import StudyKind
+from tests.live.aios_here import AiosHere
+from tests.studies.local import frame_of
+from tests.studies.snapshots import ALL, cells_of, run_on_files, snap
+from tests.studies.test_derived import PRIVACY
+
+_DRAW = np.random.default_rng(0)
+HOURS = _DRAW.integers(1, 200, 240)
+ROWS = pd.DataFrame(
+    {
+        "wait": pd.to_timedelta(HOURS, unit="h"),
+        "month": pd.period_range("2024-01", periods=4, freq="M")[HOURS % 4],
+        "at": pd.Timestamp("2024-01-01", tz="Asia/Tokyo") + pd.to_timedelta(HOURS, unit="D"),
+        "cost": 7.2 * HOURS + _DRAW.normal(size=240),
+        "late": HOURS > 100,
+    }
+)
+UNTYPED = replace(ALL, reads_types=False)
+
+
+def write_sites(folder, second=ROWS):
+    paths = [folder / "a.parquet", folder / "b.parquet"]
+    for path, rows, unit in zip(paths, (ROWS[:120], second[120:]), ("ns", "s"), strict=True):
+        rows.assign(wait=rows.wait.dt.as_unit(unit)).to_parquet(path, index=False)
+    return paths
+
+
+@pytest.fixture(params=["a.parquet", "dataset"])
+def site(request, tmp_path):
+    file = write_sites(tmp_path)[0]
+    AiosHere({"AIOS_HOME": str(tmp_path)})("pump", "in", file, tmp_path / "dataset")
+    return tmp_path / request.param
+
+
+def test_a_site_gives_seconds_and_printed_periods_and_remembers_its_rows(site):
+    snapshot, former = snap(site), snap(site, needs=UNTYPED)
+    cells = cells_of(snapshot)
+    assert cells["wait"] == (3600 * HOURS[:120]).tolist()
+    assert cells["month"] == [*map(str, ROWS.month[:120])]
+    assert cells["at"] == cells_of(former)["at"]
+    types = {"wait": ColumnType.DURATION, "month": ColumnType.PERIOD, "at": ColumnType.ZONED}
+    assert (snapshot.rows().types, former.rows().types) == (types, {})
+    assert float(cells_of(former)["wait"][0]) == 3600e9 * HOURS[0]
+    assert snapshot.use.sketches == former.use.sketches
+
+
+def test_a_study_with_an_epsilon_gets_the_same_values(site):
+    cells = cells_of(snap(site, needs=RowNeeds(("wait", "month"), privacy=PRIVACY)))
+    assert (cells["wait"][0], cells["month"][0]) == (str(3600 * HOURS[0]), str(ROWS.month[0]))
+
+
+def test_a_regression_counts_seconds_in_every_unit(tmp_path):
+    sites = write_sites(tmp_path)
+    result = run_on_files(sites, "regress", formula="cost ~ wait")
+    assert frame_of(result, "coefficients").estimate[1] == pytest.approx(7.2 / 3600, rel=1e-3)
+    with pytest.raises(Invalid, match="needs numbers|no numbers"):
+        run_on_files(sites, "regress", 3, formula="cost ~ wait")
+
+
+@pytest.mark.parametrize("version", [3, 4])
+def test_only_the_newest_version_names_types_in_its_model(tmp_path, version):
+    options = {"label": "late", "model": "linear", "columns": ["wait", "at"]}
+    result = run_on_files(write_sites(tmp_path), "train", version, **options)
+    types = (TypedColumn("at", ColumnType.ZONED), TypedColumn("wait", ColumnType.DURATION))
+    assert unpack_outcome(result).features.types == (types if version == 4 else None)
+
+
+def test_a_zone_that_only_some_sites_have_gets_a_warning(tmp_path):
+    sites = write_sites(tmp_path, ROWS.assign(at=ROWS["at"].dt.tz_localize(None)))
+    assert "none at 'site-1'" in str(run_on_files(sites, "describe").warnings)
+
+
+@pytest.mark.parametrize("reads_types", [True, False])
+def test_a_model_is_scored_on_what_it_has_learned(tmp_path, reads_types):
+    first, second = write_sites(tmp_path)
+    options, model = FitOptions(label="late", ignore=("cost", "at")), tmp_path / "model"
+    with open_training(first, model, options) as training:
+        training.plan = plan_training(first, options, reads_types=reads_types)
+        training.run_here()
+    result = run_on_files([first, second if reads_types else first], "score", model=model)
+    assert frame_of(result, "metrics").set_index("metric").estimate["auc"] > 0.99
+    if reads_types:
+        with pytest.raises(Invalid, match="version 4 of the features"):
+            find_algorithm(StudyKind("score", 3)).make(model)
