@@ -183,7 +183,10 @@ class Engine:
                     writer.answers[number].caller = (callers or {}).get(number)
                 else:
                     batches[question.skill, question.version][number] = asked
-            except Invalid as fault:
+            except (Invalid, Unavailable) as fault:
+                # A template that breaks its limits does so for this question alone.
+                if isinstance(fault, Unavailable) and not fault.has(Trait.UNFIT):
+                    raise
                 steps[number] = _refusal(fault)
         decided: list[tuple[int, ReadQuestion]] = []
         for (kind, version), batch in batches.items():

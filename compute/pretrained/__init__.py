@@ -8,6 +8,7 @@ The files may come from anybody: none of them is run as Python.
 Other packages use `api`.
 
 `text` is built of `tokenizer_settings`, `wordpiece`, `pairs`, `thoughts` and `call_syntax`.
+A `template` runs in `rendering`, and that of a stranger also under `sealing`.
 `embedding` and `heads` read what a model is for, `uses` checks that, and `alternatives` names
 models that would fit.
 """

@@ -1,26 +1,27 @@
 """The chat template of a model, which writes messages as one text."""
 
 import json
+import pickle
 import re
-from collections.abc import Iterable, Mapping, Sequence
+import threading
+import weakref
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
-import minijinja
-
-from compute.pretrained.config import ModelFile, malformed, read_text
-from p2p_aios.errors import Invalid
+from compute.pretrained import rendering
+from compute.pretrained.config import ModelFile, read_text
+from compute.pretrained.rendering import RENDERED_CHARS_MAX, Rendering, render_here
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.system.sandbox.dialogue import SandboxDialogue
+from p2p_aios.system.sandbox.inside import is_limited
 
 ChatMessage = Mapping[str, str]
 """It has a `role` and a `content`."""
-STEPS_MAX: Final = 10_000_000
-RENDERED_CHARS_MAX: Final = 1 << 22
+RENDER_S_MAX: Final = 120.0
+_REPLY_BYTES_MAX: Final = 16 * RENDERED_CHARS_MAX
 _GENERATION: Final = re.compile(r"(\{%[-+]?\s*)(end)?generation(\s*[-+]?%\})")
 """A tag of transformers that only marks the answers."""
-_TODAY: Final = datetime(2024, 7, 26)
-"""For a template that fails without a date. A true one would change the answers each day."""
-_DATE_WORDS: Final = {"%a": "Fri", "%A": "Friday", "%b": "Jul", "%B": "July", "%p": "AM"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,8 @@ class ChatTemplate:
     """Whether a template that has the switch `enable_thinking` is told to turn it off."""
     tool_source: str = ""
     """The template named `tool_use`, which writes the chats that have tools or calls."""
+    is_sealed: bool = False
+    """Whether it is a stranger's (`sealing`)."""
 
     def check(self) -> None:
         """Raises Invalid(`chat_template_missing`)."""
@@ -51,42 +54,56 @@ class ChatTemplate:
     ) -> str:
         """is_open: whether the assistant answers after this text.
 
-        MiniJinja hides the insides of Python objects from a template, and counts its steps.
-        Raises Invalid: `chat_template_missing`, `chat_malformed`, `pretrained_malformed`.
+        Raises Invalid: `chat_template_missing`, `chat_malformed`, `pretrained_malformed`; and
+        Unavailable(`sandbox_ended`) if it needs too much memory or time.
         """
         self.check()
-        refuse, today, messages, tools = self._expose((_refuse, _format_today, messages, tools))
-        environment = minijinja.Environment(
-            trim_blocks=True,
-            lstrip_blocks=True,
-            fuel=STEPS_MAX,
-            filters={"tojson": _to_json},
-            globals={**self.names, "raise_exception": refuse, "tools": None, "documents": None},
-        )
         values: dict[str, Any] = {"messages": messages, "add_generation_prompt": is_open}
         source = self.source
         if tools or (self.tool_source and any("tool_calls" in own for own in messages)):
             source, values["tools"] = self.tool_source or source, tools
         if self.skips_thinking:
             values["enable_thinking"] = False
-        try:
-            try:
-                text = environment.render_str(source, **values)
-            except minijinja.TemplateError:
-                # Only now: receipts depend on the text that a template gives without these two.
-                environment.add_test("iterable", lambda value: isinstance(value, Iterable))
-                text = environment.render_str(source, strftime_now=today, **values)
-        except minijinja.TemplateError as fault:
-            raise malformed(f"its chat template fails: {fault.kind}") from None
-        except (TypeError, LookupError, ValueError):  # of a call that it has made
-            raise malformed("its chat template fails") from None
-        if len(text) > RENDERED_CHARS_MAX:
-            raise malformed(f"its chat template writes over {RENDERED_CHARS_MAX} characters")
-        return text
+        asked = Rendering(source, self.names, values, self.is_sealed)
+        return render_here(asked) if is_limited() else _RENDERER.render(asked)
 
-    def _expose(self, value: Any) -> Any:
-        """Prepare values of Python for the template. That of a stranger gets less of them."""
-        return value
+
+class _Renderer:
+    """The child that runs all templates of this process. It starts with the first one.
+
+    Memory and time differ between machines. So a broken limit is never the result of a question.
+    """
+
+    def __init__(self) -> None:
+        self._turn = threading.Lock()
+        self._dialogue: SandboxDialogue | None = None
+        self._close: Callable[[], object] = lambda: None
+
+    def render(self, asked: Rendering) -> str:
+        question = pickle.dumps(asked)
+        with self._turn:
+            try:
+                reply = json.loads(self._open().ask(question, _REPLY_BYTES_MAX, RENDER_S_MAX))
+            except BaseException as fault:
+                self._close()  # Also after Ctrl-C, or the next question would get this reply.
+                if not isinstance(fault, Unavailable | OSError):
+                    raise
+                limits = f"{rendering.LIMITS.memory_bytes >> 20} MiB and {RENDER_S_MAX:.0f} s"
+                why = f"the model's chat template gives no text within {limits}: {fault}"
+                raise Unavailable("sandbox_ended", why, Trait.UNFIT) from None
+        if "fault" in reply:
+            raise Invalid(*reply["fault"])
+        return str(reply["text"])
+
+    def _open(self) -> SandboxDialogue:
+        if self._dialogue is None or self._dialogue.has_ended:
+            self._close()
+            self._dialogue = SandboxDialogue(rendering.__name__)
+            self._close = weakref.finalize(self, self._dialogue.close)
+        return self._dialogue
+
+
+_RENDERER: Final = _Renderer()
 
 
 def read_template(file: ModelFile | None, settings: Mapping[str, Any]) -> ChatTemplate:
@@ -122,22 +139,3 @@ def read_token_names(settings: Mapping[str, Any]) -> dict[str, str]:
 def is_text(value: object) -> bool:
     """Python keeps bytes that are not UTF-8 as lone surrogates."""
     return isinstance(value, str) and not re.search("[\ud800-\udfff]", value)
-
-
-def _to_json(value: object, **style: Any) -> str:
-    """As in transformers, it leaves the signs of HTML as they are."""
-    return json.dumps(value, **{"ensure_ascii": False, **style})
-
-
-def _format_today(form: str) -> str:
-    """The same in every locale and time zone. Raises KeyError for a code that would not be."""
-    numbers = re.compile("%-?[dejmyHIMSY]|%[FT%]")
-    return re.sub(
-        "%-?.",
-        lambda code: _TODAY.strftime(code[0]) if numbers.match(code[0]) else _DATE_WORDS[code[0]],
-        form,
-    )
-
-
-def _refuse(why: object) -> NoReturn:
-    raise Invalid("chat_malformed", f"the model's template refuses this chat: {str(why)[:200]}")

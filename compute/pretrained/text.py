@@ -26,6 +26,7 @@ from compute.pretrained.config import (
     read_text,
 )
 from compute.pretrained.pairs import EncodedPair, join_pair
+from compute.pretrained.sealing import BREAK
 from compute.pretrained.template import (
     ChatMessage,
     ChatTemplate,
@@ -46,8 +47,6 @@ TOOL_TEMPLATE: Final = "additional_chat_templates/tool_use.jinja"
 TOKENIZER_BYTES_MAX: Final = 64 << 20
 TEXT_CHARS_MAX: Final = 1 << 20
 """Of one text, or of one chat. It is far more than any context holds."""
-BREAK: Final = "\ufdd0"
-"""Unicode keeps this character for a program's own use. No token reaches across it."""
 _VISIBLE: Final = (*range(33, 127), *range(161, 173), *range(174, 256))
 BYTE_OF: Final = {chr(byte): byte for byte in _VISIBLE} | {
     chr(256 + place): byte for place, byte in enumerate(sorted({*range(256)} - {*_VISIBLE}))
@@ -405,6 +404,8 @@ def _tokenizing() -> Iterator[None]:
     except BaseException as fault:
         if type(fault).__name__ not in ("Exception", "PanicException", "TypeError"):
             raise
+        if "memory allocation" in str(fault):  # Oniguruma's. Another machine may have a result.
+            raise MemoryError from None
         raise malformed(f"{TOKENIZER} and its settings give no tokenizer that works") from None
 
 

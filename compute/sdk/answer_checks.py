@@ -256,7 +256,7 @@ def recompute_pretrained(
     Raises Invalid(`answer_unrepeatable`), Unavailable(`model_folder_missing`), and as `find_base`,
     `embedding_rule`, `open_claimed` and `Engine`.
     """
-    from compute.pretrained.api import check_use, embedding_rule, find_copy, open_base
+    from compute.pretrained.api import check_use, embedding_rule, find_copy, open_base, remote_name
 
     if (base := receipt.claim.base) is None:
         raise Invalid("answer_unrepeatable", "the receipt names a trained model; give it")
@@ -269,7 +269,7 @@ def recompute_pretrained(
     elif not base.name:
         pretrained = find_copy(base, "the receipt's model", on_progress)
     else:
-        pretrained = open_base(base.name, on_progress, check=check)
+        pretrained = open_base(remote_name(base.name), on_progress, check=check)
     reading = pretrained.with_id(base.id) or pretrained
     if replace(reading.base, name=base.name) != base:
         why = f"{folder or base.name} has other files than the receipt names"

@@ -19,6 +19,7 @@ from compute.pretrained.brought.repeatable import RepeatableCoder
 from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import read_config
 from compute.pretrained.pairs import EncodedPair
+from compute.pretrained.rendering import end_at_hidden_errors
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.sandbox.dialogue import SandboxDialogue
 from p2p_aios.system.sandbox.inside import ProcessLimits, serve_replies
@@ -144,4 +145,5 @@ def _as_json(value: Any) -> object:
 if __name__ == "__main__":
     import encodings.utf_8_sig  # noqa: F401 - the sandbox could not load it later
 
+    end_at_hidden_errors()
     serve_replies(_Replies(), _LIMITS)

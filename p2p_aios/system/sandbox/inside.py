@@ -16,6 +16,7 @@ import json
 import os
 import resource
 import sys
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -35,6 +36,7 @@ FIRST_TO_END: Final = "1000"
 
 ReadPiece = Callable[[], bytes]
 """Reads what the parent has sent, piece by piece."""
+_LIMITED: Final = threading.Event()
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +46,16 @@ class ProcessLimits:
     processor_s: int
 
 
-def serve(work: Callable[[ReadPiece], Any], limits: ProcessLimits) -> None:
+Fence = Callable[[ProcessLimits], None]
+"""`enter_sandbox` by default. `limit_process` alone works on all systems."""
+
+
+def serve(
+    work: Callable[[ReadPiece], Any], limits: ProcessLimits, fence: Fence | None = None
+) -> None:
     """Fence this process, do the work, and print its result as JSON, or its error."""
     try:
-        enter_sandbox(limits)
+        (fence or enter_sandbox)(limits)
         answer = {"answer": work(_read_piece)}
     except (AiosError, OSError) as error:
         tell_fault(error)
@@ -63,7 +71,9 @@ def tell_fault(fault: AiosError | OSError) -> None:
     print(json.dumps({"refusal": tell_refusal(fault)}), flush=True)
 
 
-def serve_replies(reply: Callable[[bytes], bytes | memoryview], limits: ProcessLimits) -> None:
+def serve_replies(
+    reply: Callable[[bytes], bytes | memoryview], limits: ProcessLimits, fence: Fence | None = None
+) -> None:
     """Fence this process, and reply to each question of a `SandboxDialogue`, until one fails."""
     # The standard input is a socket. It stays open until the process ends, and so has told why.
     line = open(sys.stdin.fileno(), "wb", closefd=False)  # noqa: SIM115
@@ -75,7 +85,7 @@ def serve_replies(reply: Callable[[bytes], bytes | memoryview], limits: ProcessL
             line.write(data)
             line.flush()
 
-    serve(work, limits)
+    serve(work, limits, fence)
 
 
 def enter_sandbox(limits: ProcessLimits) -> None:
@@ -104,6 +114,12 @@ def limit_process(limits: ProcessLimits) -> None:
         _, allowed = resource.getrlimit(kind)
         limit = most if allowed == resource.RLIM_INFINITY else min(most, allowed)
         resource.setrlimit(kind, (limit, limit))
+    _LIMITED.set()
+
+
+def is_limited() -> bool:
+    """Tell whether `limit_process` has run here, so that work needs no further child for limits."""
+    return _LIMITED.is_set()
 
 
 def _read_piece() -> bytes:

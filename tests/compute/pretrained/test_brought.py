@@ -4,6 +4,7 @@ import json
 import shutil
 from base64 import b64encode
 from dataclasses import replace
+from types import SimpleNamespace
 
 import ml_dtypes
 import numpy as np
@@ -19,6 +20,7 @@ from compute.pretrained.brought import packing, sandboxed, unpacking
 from compute.pretrained.brought.document import decode_document, encode_document
 from compute.pretrained.brought.repeatable import RepeatableCoder
 from compute.pretrained.config import MemoryFile
+from compute.sdk.answer_checks import recompute_pretrained
 from compute.service.models import ServedModels
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.types.pretrained import AllowedBases
@@ -232,9 +234,12 @@ def test_an_allowed_owner_opens_no_folder_of_this_machine(tmp_path, monkeypatch,
         AllowedBases(("acme/*",)),
     )
     served = ServedModels(client=None, allowed=allowed, root=tmp_path)
+    claim = SimpleNamespace(base=replace(base, name=f"{name}@{'d' * 40}"), embedding=None)
+    shutil.copytree(path, f"{path}@{'d' * 40}")
     for attempt in (
         lambda: find_base(replace(base, name=f"{name}@{'c' * 40}"), allowed),
         lambda: find_base(replace(base, name=name)),
+        lambda: recompute_pretrained(None, SimpleNamespace(claim=claim)),
         lambda: trio.run(served.open, "chat", name),
         lambda: trio.run(served.fetch_base, name),
     ):
