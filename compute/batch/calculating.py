@@ -16,7 +16,7 @@ from compute.batch.task import RowTask, one_for_each
 from compute.engines import find_format, find_task, load_code, require_engine
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.windows import is_large
-from p2p_aios.system.memory import require_memory
+from p2p_aios.system.memory import release_memory, require_memory
 from p2p_aios.types.brought import count_brought_mib
 from p2p_aios.types.engines import EngineSpec, check_opt_in
 from p2p_aios.types.pretrained import AllowedBases
@@ -110,11 +110,25 @@ def answer_rows(
         return one_for_each(rows, task.answer(rows))
 
 
+@contextmanager
+def without_models() -> Iterator[None]:
+    """Leave the memory of the kept models to another process. No large one loads meanwhile."""
+    with _LARGE_TURN:
+        _unload_large()
+        open_engine.cache_clear()
+        release_memory()
+        yield
+
+
+def _unload_large() -> None:
+    while _LARGE_WITH_WEIGHTS:
+        _LARGE_WITH_WEIGHTS.pop().unload()
+
+
 def _load_alone(task: RowTask) -> None:
     if task in _LARGE_WITH_WEIGHTS:
         return
-    while _LARGE_WITH_WEIGHTS:
-        _LARGE_WITH_WEIGHTS.pop().unload()
+    _unload_large()
     require_memory(task.base_bytes, task.title, _LESS_MEMORY)
     task.load()
     _LARGE_WITH_WEIGHTS.add(task)

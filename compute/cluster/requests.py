@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
+from compute.cluster.afresh import FreshWork
 from compute.cluster.computing import Compute, NamedWork
 from p2p_aios.types.answers import RepeatAnswer, RepeatBrought
 from p2p_aios.types.gateway import (
@@ -10,12 +11,13 @@ from p2p_aios.types.gateway import (
     Call,
     ContributorList,
     Done,
+    Handlers,
     ListContributors,
     Ping,
     StoreBlobs,
     WorkRequest,
 )
-from p2p_aios.types.job_work import AuditPart, CheckAccusation, RepeatJob, RepeatPart
+from p2p_aios.types.job_work import AuditPart, CheckAccusation, RepeatAfresh, RepeatJob, RepeatPart
 from p2p_aios.types.learning_work import InspectRound, JudgeRound, OpenBases
 from p2p_aios.types.standards import CountGroups
 
@@ -65,19 +67,31 @@ async def _list(
     return Answered(await backend.list_contributors())
 
 
+async def _repeat_afresh(
+    backend: GatewayBackend, asked: RepeatAfresh, inputs: Sequence[Any], timeout_s: float
+) -> Answered[Any]:
+    request, work = Handlers(_REPEATS).find(asked.request)
+    return await backend.compute(FreshWork(work, timeout_s), request, inputs, timeout_s)
+
+
+_REPEATS: Final[dict[type[WorkRequest], Compute]] = {
+    RepeatJob: NamedWork("compute.verify.panel:repeat_job"),
+    AuditPart: NamedWork("compute.verify.batch_audit:check_output"),
+    CheckAccusation: NamedWork("compute.verify.batch_audit:check_accusation"),
+    RepeatPart: NamedWork("compute.verify.training_audit:repeat_part"),
+    RepeatAnswer: NamedWork("compute.verify.answers:repeat_answer"),
+    RepeatBrought: NamedWork("compute.verify.answers:repeat_brought"),
+}
+"""The work whose result can cost a worker or an agent its bond."""
 HANDLERS: Final[dict[type[WorkRequest], ClusterHandler]] = {
     Ping: _pong,
     ListContributors: _list,
     InspectRound: computed(NamedWork("compute.verify.panel:inspect_round")),
     JudgeRound: computed(NamedWork("compute.verify.panel:judge_round")),
     OpenBases: computed(NamedWork("compute.verify.panel:open_bases")),
-    RepeatJob: computed(NamedWork("compute.verify.panel:repeat_job")),
-    AuditPart: computed(NamedWork("compute.verify.batch_audit:check_output")),
-    CheckAccusation: computed(NamedWork("compute.verify.batch_audit:check_accusation")),
-    RepeatPart: computed(NamedWork("compute.verify.training_audit:repeat_part")),
     CountGroups: computed(NamedWork("compute.verify.audits:answer_audit")),
-    RepeatAnswer: computed(NamedWork("compute.verify.answers:repeat_answer")),
-    RepeatBrought: computed(NamedWork("compute.verify.answers:repeat_brought")),
+    RepeatAfresh: _repeat_afresh,
+    **{request: computed(work) for request, work in _REPEATS.items()},
 }
 WARM_UPS: Final = (NamedWork("compute.verify.panel:warm_up"),)
 """Done once in the process for computations, before the first request."""

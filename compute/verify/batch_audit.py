@@ -13,7 +13,9 @@ from compute.batch.encryption import open_disputed
 from compute.batch.parts import PartCodec, RowResult
 from compute.engines import require_engine
 from compute.models.overtime import dropping_when
+from p2p_aios.codec import cbor
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.parts import drawn_rows
 from p2p_aios.types.batches import PART_BYTES_MAX
@@ -24,7 +26,8 @@ from p2p_aios.types.trainings import is_training_part
 LEVELS_MAX: Final = 256
 """Of the JSON of a row that can convict a worker. No reader of inputs makes a deeper one."""
 _NO_BRACKETS: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[^"\[\]{}]+', re.DOTALL)
-_WRONG: Final = Answered(PartChecked(is_right=False))
+_RIGHT: Final = Answered(PartChecked(is_right=True))
+_UNREADABLE: Final = Answered(PartChecked(is_right=False))
 
 
 def check_output(asked: AuditPart, inputs: Sequence[bytes]) -> Answered[PartChecked]:
@@ -41,11 +44,13 @@ def check_output(asked: AuditPart, inputs: Sequence[bytes]) -> Answered[PartChec
     try:
         delivered = codec.decode_results(inputs[-1])
     except Invalid:
-        return _WRONG
+        return _UNREADABLE
     drawn = drawn_rows(asked.seed, len(rows))
     own = _repeat(asked, inputs[1:-1], [rows[at] for at in drawn])
-    differing = (rows[at] for at, result in zip(drawn, own, strict=True) if delivered[at] != result)
-    return Answered(PartChecked(is_right=all(map(_is_too_deep, differing))))
+    for at, result in zip(drawn, own, strict=True):
+        if delivered[at] != result and not _is_too_deep(rows[at]):
+            return _wrong_row(at, [result])
+    return _RIGHT
 
 
 def check_accusation(asked: CheckAccusation, inputs: Sequence[bytes]) -> Answered[PartChecked]:
@@ -63,12 +68,21 @@ def check_accusation(asked: CheckAccusation, inputs: Sequence[bytes]) -> Answere
             asked.part, asked.row, asked.keys, inputs[:-1], inputs[-1]
         )
         if delivered is None:
-            return _WRONG
+            return _UNREADABLE
         plain = replace(asked, part=opened.part)
         # A worker reads a row of columns as JSON if its neighbour is bad, which nobody sees here.
         forms = [opened.rows, list(opened.rows)] if asked.part.in_columns else [opened.rows]
-        is_right = any(delivered in _repeat(plain, opened.blobs, rows) for rows in forms)
-    return Answered(PartChecked(is_right or _is_too_deep(opened.rows[0])))
+        own: list[RowResult] = []
+        for rows in forms:
+            own += _repeat(plain, opened.blobs, rows)
+            if delivered in own:
+                return _RIGHT
+    return _RIGHT if _is_too_deep(opened.rows[0]) else _wrong_row(asked.row, own)
+
+
+def _wrong_row(row: int, own: Sequence[RowResult]) -> Answered[PartChecked]:
+    results = [[bytes(result.value), result.error, result.is_cut] for result in own]
+    return Answered(PartChecked(is_right=False), (sha256(cbor.encode([row, results])),))
 
 
 def _check_whole(
@@ -84,7 +98,7 @@ def _check_whole(
     is_right = cid_of(output) == asked.output
     if not is_right and any(map(_is_too_deep, rows)):
         raise Invalid("part_malformed", f"a row has more than {LEVELS_MAX} levels")
-    return Answered(PartChecked(is_right), (output,)) if is_right else _WRONG
+    return Answered(PartChecked(is_right), (output if is_right else sha256(output),))
 
 
 def _is_too_deep(row: bytes) -> bool:

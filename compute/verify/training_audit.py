@@ -8,6 +8,7 @@ from compute.batch.encryption import open_disputed
 from compute.fitting.confidential import read_opened, run_opened
 from compute.fitting.parts import run_part
 from compute.models.overtime import dropping_when
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import CheckAccusation, PartChecked, PartRepeated, RepeatPart
 
@@ -31,5 +32,8 @@ def check_state(asked: CheckAccusation, inputs: Sequence[bytes]) -> Answered[Par
             asked.part, asked.row, asked.keys, inputs[:-1], inputs[-1]
         )
         read_opened(opened)  # A later engine may encrypt its output otherwise.
-        is_right = delivered is not None and delivered.value == run_opened(opened, asked.bases)
-    return Answered(PartChecked(is_right))
+        if delivered is None:
+            return Answered(PartChecked(is_right=False))
+        state = run_opened(opened, asked.bases)
+    is_right = delivered.value == state
+    return Answered(PartChecked(is_right), () if is_right else (sha256(state),))

@@ -27,12 +27,17 @@ def require_memory(size: int, what: str, remedy: str) -> None:
     """Refuse what does not fit with its margin. Raises Unavailable(`memory_exhausted`)."""
     if (needed := with_margin(size)) <= free_bytes():
         return
-    gc.collect()
-    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):  # glibc keeps what was freed.
-        trim(0)
+    release_memory()
     if needed > (free := free_bytes()):
         why = f"{what} needs {-(-needed >> 20):,} MiB of memory, but {free >> 20:,} MiB are free"
         raise Unavailable("memory_exhausted", f"{why}; {remedy}", Trait.FULL, needed_bytes=needed)
+
+
+def release_memory() -> None:
+    """Give the system what this process no longer uses."""
+    gc.collect()
+    if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):  # glibc keeps what was freed.
+        trim(0)
 
 
 def _read_rooms(root: Path) -> Iterator[int]:

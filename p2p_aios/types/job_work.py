@@ -96,6 +96,8 @@ class CheckAccusation(WorkRequest, tag=22, since=5):
 
 @dataclass(frozen=True, slots=True)
 class PartChecked(WorkAnswer, tag=17, since=3):
+    """If a calculation shows the part to be wrong, the digest of its result comes as a blob."""
+
     is_right: bool
 
 
@@ -127,3 +129,11 @@ class RepeatPart(WorkRequest, tag=19, since=4):
 @dataclass(frozen=True, slots=True)
 class PartRepeated(WorkAnswer, tag=18, since=4):
     is_last: bool
+
+
+@dataclass(frozen=True, slots=True)
+class RepeatAfresh(WorkRequest, tag=23, since=5):
+    """Answer a request that repeats the work of another, in a process that is started for it alone.
+    Inputs and answer: those of that request."""
+
+    request: WorkRequest

@@ -40,11 +40,13 @@ from compute.sdk.contributing import contribute
 from compute.sdk.worker_status import read_status
 from compute.verify.judge import judge
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.work.gateway import GatewayConfig, Inputs, open_gateway
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.part_keys import JobKey
-from p2p_aios.types.job_work import AuditPart, PartChecked
+from p2p_aios.types.gateway import Answered
+from p2p_aios.types.job_work import AuditPart, PartChecked, RepeatAfresh
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.units import ZERO_HASH
@@ -311,6 +313,11 @@ def test_audits_and_judging_spread_over_the_operators_machines_and_no_contributo
         checked = await gateway.ask(asked, PartChecked, inputs, timeout_s=WAIT_S)
         assert checked.blobs == (machines.output,)
 
+    async def confirm(gateway):
+        asked = AuditPart(machines.arguments, cid_of(b"faked"), None, machines.bases, WAIT_S)
+        checked = await gateway.ask(RepeatAfresh(asked), PartChecked, inputs, timeout_s=WAIT_S)
+        assert checked == Answered(PartChecked(is_right=False), (sha256(machines.output),))
+
     async def until_places(gateway, count):
         with trio.fail_after(WAIT_S):
             while gateway.further_places() != count:
@@ -324,6 +331,7 @@ def test_audits_and_judging_spread_over_the_operators_machines_and_no_contributo
                 with frozen(machines.pids(HEAD, title)):
                     await work(gateway)
             assert [len(machines.pids(ip, title)) for ip in (HEAD, ATTACHED, JOINED)] == [1, 1, 0]
+            await confirm(gateway)
             for _ in range(2):
                 with pytest.raises(Invalid, match="base_not_allowed"):
                     await audit(gateway, NONE_ALLOWED)

@@ -4,13 +4,14 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, JobAudit
 from p2p_aios.ledger.compute.confidential.disputes import open_disputes
 from p2p_aios.ledger.compute.reports import panel_of
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
+from p2p_aios.node.work.confirming import Conviction, ask_if_fit, confirm, find_deadline
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, seal_salt
 from p2p_aios.node.work.worker_duties import gather_inputs
@@ -85,20 +86,19 @@ async def _make_report(tools: Tools, id: JobId) -> ReportOutput:
 async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
     """None if the inputs do not fit, so that no honest worker has an output."""
     with tools.chain.state() as state:
-        job = read_job(state, id)
-    if job is None:
+        job, audit = read_job(state, id), State(state).get(AUDITS, id)
+        dues = State(state).require(AUDIT_INDEX).open
+    if job is None or audit is None:
         raise Unavailable("unknown_job", "the job is gone")
     order, size = job.order, await hold_inputs(tools, job.order.inputs)
     request = RepeatJob(order.kind, order.inputs, order.arguments)
-    try:
-        async with tools.slots.take(job.submitter, BYTE_WORK * size):
-            inputs = Inputs(order.inputs, tools.blobs.fetch)
-            repeated = await tools.calculator.ask(request, JobRepeated, inputs)
-    except Invalid as fault:
-        if not fault.has(Trait.UNFIT):
-            raise  # Such as a gateway of another version. That must not cost the worker its bond.
-        return None
-    return repeated.answer
+    inputs = Inputs(order.inputs, tools.blobs.fetch)
+    async with tools.slots.take(job.submitter, BYTE_WORK * size):
+        repeated = await ask_if_fit(tools, request, JobRepeated, inputs)
+        if repeated is None or repeated.answer.output != audit.output:
+            conviction = Conviction(id, request, inputs, JobRepeated, repeated)
+            await confirm(tools, conviction, find_deadline(dues, id))
+    return None if repeated is None else repeated.answer
 
 
 async def hold_inputs(tools: Tools, inputs: Iterable[Cid], brought_mib: int = 0) -> int:

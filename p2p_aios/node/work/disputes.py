@@ -19,6 +19,7 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.ledger.table import number_key
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.audits import hold_inputs
+from p2p_aios.node.work.confirming import Conviction, confirm, find_deadline
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.jury import JuryWork
 from p2p_aios.node.work.kinds import Source, Tools
@@ -81,8 +82,7 @@ async def _repeat_brought(
         raise Unavailable("blob_absent", "the store has no room for the agent's model")
     async with tools.slots.take(dispute.challenger, answer_work(model)):
         inputs = Inputs(spec.blobs, tools.blobs.fetch)
-        repeated = await tools.calculator.ask(request, AnswerRepeated, inputs, LONG_REPEAT_S_MAX)
-    return repeated.answer.finding
+        return await _calculate(tools, dispute, request, inputs, LONG_REPEAT_S_MAX)
 
 
 async def _repeat_trained(
@@ -102,7 +102,23 @@ async def _repeat_trained(
         await tools.blobs.hold(cid, limit, JOBS_QUARTERS)
     async with tools.slots.take(dispute.challenger, answer_work(record.model, question)):
         inputs = Inputs(request.blobs, tools.blobs.fetch)
-        repeated = await tools.calculator.ask(request, AnswerRepeated, inputs, limit_s)
+        return await _calculate(tools, dispute, request, inputs, limit_s)
+
+
+async def _calculate(
+    tools: Tools,
+    dispute: Dispute,
+    request: RepeatAnswer | RepeatBrought,
+    inputs: Inputs,
+    limit_s: float,
+) -> AnswerFinding:
+    """Get the finding, and confirm one that costs the agent its bond. Raises as `confirm`."""
+    repeated = await tools.calculator.ask(request, AnswerRepeated, inputs, limit_s)
+    if repeated.answer.finding.output != dispute.output and not dispute.is_trial:
+        with tools.chain.state() as reader:
+            deadline = find_deadline(index_of(State(reader)).open, dispute.id)
+        conviction = Conviction(dispute.id, request, inputs, AnswerRepeated, repeated)
+        await confirm(tools, conviction, deadline)
     return repeated.answer.finding
 
 

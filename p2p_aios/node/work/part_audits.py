@@ -1,9 +1,10 @@
 """The duty of a committee member for a delivered part of a batch: check it, and report."""
 
 import logging
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import ClassVar, Final
 
@@ -19,6 +20,7 @@ from p2p_aios.ledger.environment import last_block
 from p2p_aios.ledger.state import State
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.audits import FREE, OPEN_AUDITS, hold_inputs, is_on_panel
+from p2p_aios.node.work.confirming import Conviction, confirm, time_to_confirm_s
 from p2p_aios.node.work.fair_queue import HEAVY_WORK
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
@@ -26,7 +28,8 @@ from p2p_aios.types.audit import PartFinding
 from p2p_aios.types.batches import PART_BYTES_MAX, audited_rows
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.engines import check_opt_in
-from p2p_aios.types.job_work import AuditPart, PartChecked
+from p2p_aios.types.gateway import Answered
+from p2p_aios.types.job_work import AuditPart, CheckAccusation, PartChecked
 from p2p_aios.types.workload import BYTE_WORK
 from p2p_aios.units import Cid, Hash, Height
 
@@ -87,13 +90,13 @@ async def _examine(tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudi
     """Raises Unavailable if a later try may find more."""
     tools.calculator.prepare()
     output = None
-    with trio.move_on_after(time_to_check_s(tools, last_report(tools, job, audit))):
+    with trio.move_on_after(time_to_check_s(tools, last_report(tools, job, audit))) as clock:
         with trio.move_on_after(FETCH_S_MAX), suppress(Invalid, Unavailable):
             output = await tools.blobs.fetch(audit.output, PART_BYTES_MAX, JOBS_QUARTERS)
         if output is None and not tools.blobs.can_tell_absence():
             raise Unavailable("blob_absent", "too few validators are connected to find the output")
         try:
-            return await _check(tools, duty, job, audit, output)
+            return await _check(tools, duty, job, audit, output, clock)
         except (Invalid, Unavailable) as fault:
             if output is not None and isinstance(fault, Unavailable) and not fault.has(Trait.UNFIT):
                 raise
@@ -116,7 +119,12 @@ def time_to_check_s(tools: Tools, deadline: Height) -> float:
 
 
 async def _check(
-    tools: Tools, duty: PartDuty, job: ComputeJob, audit: JobAudit, output: bytes | None
+    tools: Tools,
+    duty: PartDuty,
+    job: ComputeJob,
+    audit: JobAudit,
+    output: bytes | None,
+    clock: trio.CancelScope,
 ) -> PartFinding:
     part = part_of(job.order)
     check_opt_in(part.spec, tools.bases)
@@ -139,10 +147,32 @@ async def _check(
         time_s = int(max(1, left_s if shown else left_s / 2))
         request = AuditPart(part, audit.output, duty.seed if shown else None, tools.bases, time_s)
         inputs = Inputs((*job.order.inputs, *shown), load)
-        checked = await tools.calculator.ask(request, PartChecked, inputs, time_s)
+        checked = await check_part(tools, job, audit, request, inputs, clock)
+    if not checked.answer.is_right:
+        return PartFinding.WRONG
     for restored in checked.blobs:
         await tools.blobs.put(restored)
-    return PartFinding.RIGHT if checked.answer.is_right else PartFinding.WRONG
+    return PartFinding.RIGHT
+
+
+async def check_part(
+    tools: Tools,
+    job: ComputeJob,
+    audit: JobAudit,
+    request: AuditPart | CheckAccusation,
+    inputs: Inputs,
+    clock: trio.CancelScope,
+) -> Answered[PartChecked]:
+    """Have a part checked, and confirm a result that differs. Raises as `confirm`.
+
+    clock: ends the time of the audit. A confirmation has its own, and so stops it.
+    """
+    checked = await tools.calculator.ask(request, PartChecked, inputs, request.time_s)
+    if not checked.answer.is_right and checked.blobs:
+        clock.deadline, deadline = math.inf, last_report(tools, job, audit)
+        again = replace(request, time_s=time_to_confirm_s(tools, deadline))
+        await confirm(tools, Conviction(job.id, again, inputs, PartChecked, checked), deadline)
+    return checked
 
 
 AUDIT_PART: Final = DutyKind(

@@ -26,6 +26,7 @@ from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
 from p2p_aios.node.work.part_audits import (
     PartDuty,
+    check_part,
     find_unreported,
     last_report,
     report_part,
@@ -36,7 +37,7 @@ from p2p_aios.storage.objects.part_keys import open_disclosure
 from p2p_aios.types.audit import OUTPUT_LATE, PartFinding
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.engines import check_opt_in
-from p2p_aios.types.job_work import CheckAccusation, PartChecked
+from p2p_aios.types.job_work import CheckAccusation
 from p2p_aios.types.trainings import is_training_part
 from p2p_aios.types.workload import BYTE_WORK
 from p2p_aios.units import Cid, Hash
@@ -74,9 +75,9 @@ async def _examine(tools: Tools, job: ComputeJob, audit: JobAudit) -> PartFindin
     try:
         if accusation is None:
             return await _find_demanded(tools, job, audit, time_s)
-        with trio.move_on_after(time_s):
+        with trio.move_on_after(time_s) as clock:
             keys = open_disclosure(job.id, accusation.keys[seat], tools.key)
-            return await _repeat_row(tools, job, audit, accusation.row, keys)
+            return await _repeat_row(tools, job, audit, accusation.row, keys, clock)
     except (Invalid, Unavailable) as fault:
         if isinstance(fault, Unavailable) and not fault.has(Trait.UNFIT):
             raise
@@ -127,7 +128,7 @@ async def _await_blob(
 
 
 async def _repeat_row(
-    tools: Tools, job: ComputeJob, audit: JobAudit, row: int, keys: bytes
+    tools: Tools, job: ComputeJob, audit: JobAudit, row: int, keys: bytes, clock: trio.CancelScope
 ) -> PartFinding:
     async def hold(cid: Cid, _bytes_max: int = 0) -> int:
         if (size := await _await_blob(tools, job.id, cid)) is None:
@@ -146,7 +147,7 @@ async def _repeat_row(
         time_s = int(max(1, trio.current_effective_deadline() - trio.current_time()))
         request = CheckAccusation(part, row, keys, tools.bases, time_s)
         inputs = Inputs((*job.order.inputs, output), lambda cid: tools.transit.fetch(job.id, cid))
-        checked = await tools.calculator.ask(request, PartChecked, inputs, time_s)
+        checked = await check_part(tools, job, audit, request, inputs, clock)
     return PartFinding.RIGHT if checked.answer.is_right else PartFinding.WRONG
 
 

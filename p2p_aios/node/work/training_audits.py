@@ -1,6 +1,7 @@
 """The duty of a committee member for a part of a training: fetch or repeat it, and report."""
 
 import logging
+import math
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,6 +11,7 @@ from typing import ClassVar, Final
 import trio
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.reports import weights_of
@@ -21,9 +23,11 @@ from p2p_aios.ledger.compute.trainings.records import (
     TrainingStatus,
     open_trainings,
 )
+from p2p_aios.ledger.compute.trainings.seals import sealers_of
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.audits import FREE, hold_inputs
+from p2p_aios.node.work.confirming import Conviction, confirm, time_to_confirm_s
 from p2p_aios.node.work.fair_queue import HEAVY_WORK
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
@@ -64,12 +68,12 @@ async def _audit(tools: Tools, duty: TrainingAuditDuty) -> Hash | None:
         return await tools.transactions.submit_own(tools.key, late, FREE)
     training, audit = opened
     outcome, is_repeated = None, False
-    with trio.move_on_after(time_to_check_s(tools, audit.deadline)):
+    with trio.move_on_after(time_to_check_s(tools, audit.deadline)) as clock:
         fetched = await _fetch_agreed(tools, training)
         if audit.must_repeat or fetched is None:
             # Never fall back on the workers' state. They can make a repetition too slow, as with
             # subnormal weights in the state before, and version 4 would count that vote.
-            outcome = await _try_to_repeat(tools, duty, training)
+            outcome = await _try_to_repeat(tools, duty, training, clock)
             is_repeated = outcome is not None
         else:
             outcome = fetched
@@ -109,10 +113,10 @@ async def _fetch_agreed(tools: Tools, training: TrainingJob) -> PartOutcome | No
 
 
 async def _try_to_repeat(
-    tools: Tools, duty: TrainingAuditDuty, training: TrainingJob
+    tools: Tools, duty: TrainingAuditDuty, training: TrainingJob, clock: trio.CancelScope
 ) -> PartOutcome | None:
     """None if this machine cannot calculate the part. Its next audit needs no new calculation."""
-    key = sha256(schema.encode(current_part(training)))
+    key = _name_part(training)
     known = tools.findings.find(key)
     if isinstance(known, PartOutcome) and tools.blobs.store.has(known.state):
         return known
@@ -120,7 +124,7 @@ async def _try_to_repeat(
         await trio.sleep(RETRY_S * attempt**2)
         begun_s = trio.current_time()
         try:
-            outcome = await _repeat(tools, duty, training)
+            outcome = await _repeat(tools, duty, training, clock)
         except (Invalid, Unavailable) as fault:
             log.warning("training %s cannot be repeated here: %s", training.id.hex(), fault)
             if isinstance(fault, Invalid) or trio.current_time() >= begun_s + REPEAT_S_MAX:
@@ -132,9 +136,12 @@ async def _try_to_repeat(
 
 
 async def _repeat(
-    tools: Tools, duty: TrainingAuditDuty, training: TrainingJob
+    tools: Tools, duty: TrainingAuditDuty, training: TrainingJob, clock: trio.CancelScope
 ) -> PartOutcome | None:
-    """Calculate the part, and store its state. None if others have decided meanwhile."""
+    """Calculate the part, and store its state. None if others have decided meanwhile.
+
+    clock: ends the time of the audit. A confirmation has its own.
+    """
     part = current_part(training)
     tools.calculator.prepare()
     await hold_inputs(tools, part.work.blobs)
@@ -142,7 +149,7 @@ async def _repeat(
         await tools.blobs.hold(part.state, STATE_BYTES_MAX, JOBS_QUARTERS)
     inputs = Inputs(part.blobs, partial(tools.blobs.fetch, quarters=JOBS_QUARTERS))
     async with tools.slots.take(training.submitter, HEAVY_WORK, is_long=True):
-        if _read_open(tools, duty) is None:
+        if (opened := _read_open(tools, duty)) is None:
             return None
         if not tools.blobs.has_room(STATE_BYTES_MAX):
             raise Unavailable("storage_full", "no room for its state; raise store.blob_quota_bytes")
@@ -150,8 +157,19 @@ async def _repeat(
         time_s = int(max(1, min(left_s, REPEAT_S_MAX)))
         request = RepeatPart(part, tools.bases, time_s)
         repeated = await tools.calculator.ask(request, PartRepeated, inputs, time_s)
-    (state,) = repeated.blobs
-    return PartOutcome(await tools.blobs.put(state), repeated.answer.is_last)
+        (state,) = repeated.blobs
+        outcome = PartOutcome(await trio.to_thread.run_sync(cid_of, state), repeated.answer.is_last)
+        if len(sealers_of(tools.chain.chain_id, training, outcome)) < len(training.seats):
+            clock.deadline, deadline = math.inf, opened[1].deadline
+            again = RepeatPart(part, tools.bases, time_to_confirm_s(tools, deadline))
+            conviction = Conviction(_name_part(training), again, inputs, PartRepeated, repeated)
+            await confirm(tools, conviction, deadline)
+    await tools.blobs.put(state)
+    return outcome
+
+
+def _name_part(training: TrainingJob) -> Hash:
+    return sha256(schema.encode(current_part(training)))
 
 
 def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, TrainingAudit]]:

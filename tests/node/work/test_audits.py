@@ -33,6 +33,7 @@ class Node:
 
     def __init__(self, world: World, key: KeyPair) -> None:
         self.world, self.chain_id = world, world.chain_id
+        self.tip, self.params = world, world.params
         self.tools: Any = SimpleNamespace(
             chain=self,
             calculator=self,
@@ -40,6 +41,7 @@ class Node:
             key=key,
             slots=FairSlots(),
             reports=SealedResults(),
+            findings=SealedResults(),
             blobs=SimpleNamespace(fetch=None),
         )
 
@@ -47,7 +49,7 @@ class Node:
     def state(self) -> Iterator[dict[bytes, bytes]]:
         yield self.world.state
 
-    async def ask(self, request: RepeatJob, _: type, __: Any) -> Answered[Any]:
+    async def ask(self, request: RepeatJob, *_: Any) -> Answered[Any]:
         return repeat_job(request, ())
 
     async def submit_own(self, key: KeyPair, action: Any, _: Amount) -> Hash:
@@ -60,7 +62,7 @@ class Node:
 class OutdatedNode(Node):
     """Its gateway does not know the request."""
 
-    async def ask(self, request: RepeatJob, _: type, __: Any) -> Any:
+    async def ask(self, request: RepeatJob, *_: Any) -> Any:
         return Handlers({}).find(
             schema.decode(Call, schema.encode(Call(1, 1, None, (), request))).request
         )

@@ -46,7 +46,7 @@ class Auditor(Node):
 
     def __init__(self, world, key, served, bases):
         super().__init__(world, key)
-        self.tip, self.params, self.served = world, world.params, served
+        self.served = served
         self.tools.blobs, self.tools.bases = self, bases
 
     def can_tell_absence(self):
@@ -63,6 +63,12 @@ class Auditor(Node):
     async def put(self, blob):
         self.served[cid_of(blob)] = blob
         return cid_of(blob)
+
+
+@pytest.fixture(autouse=True)
+def _one_fresh_process(monkeypatch):
+    """Each takes a second, and these tests have many cheats."""
+    monkeypatch.setattr("p2p_aios.node.work.confirming.FRESH_PROCESSES", 1)
 
 
 @pytest.fixture

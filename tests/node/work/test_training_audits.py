@@ -16,7 +16,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.node.work.audits import hold_inputs
 from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.gateway import Gateway
-from p2p_aios.node.work.kinds import SealedResults, Seen
+from p2p_aios.node.work.kinds import Seen
 from p2p_aios.node.work.training_audits import AUDIT_TRAINING
 from p2p_aios.node.work.worker_duties import current_part
 from p2p_aios.types.job_work import RepeatPart
@@ -42,7 +42,6 @@ class StoringAuditor(Auditor):
     def __init__(self, world, key, served, *, is_full=False):
         super().__init__(world, key, served, NONE_ALLOWED)
         self.store, self.is_full = self, is_full
-        self.tools.findings = SealedResults()
 
     def has(self, cid):
         return cid in self.served and not self.is_full
@@ -67,6 +66,7 @@ async def audit(played, blobs, calculator):
 
 
 async def test_a_part_is_repeated_if_it_is_drawn_disputed_or_withheld(tmp_path, monkeypatch):
+    monkeypatch.setattr("p2p_aios.node.work.confirming.FRESH_PROCESSES", 1)
     monkeypatch.setattr("p2p_aios.node.work.training_audits.RETRY_S", 0)
     plan, first = small_plan(), right_states()[0]
     right, rows, state = first.outcome, plan.blobs, {first.outcome.state: first.state}
