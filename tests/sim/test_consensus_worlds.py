@@ -57,6 +57,10 @@ def test_many_drawn_worlds_of_one_villainy_keep_every_promise(
     run_world(draw_conditions(seed, nodes, villainy))
 
 
+def test_an_equivocator_can_repeat_its_proposal_after_a_crash() -> None:
+    run_world(draw_conditions(7402541))
+
+
 def test_asking_for_the_villainy_that_a_seed_draws_anyway_changes_nothing() -> None:
     drawn = [draw_conditions(seed) for seed in range(16)]
     hostile = [conditions for conditions in drawn if conditions.villains]

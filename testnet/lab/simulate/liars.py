@@ -4,11 +4,13 @@ from dataclasses import replace
 from functools import partial
 
 from p2p_aios.consensus.events import Build
+from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.types.block import Block, Proposal, block_hash, transactions_root
 from p2p_aios.types.message import Backfill, CommitteeMessage, RequestBlocks, RequestCertificates
 from p2p_aios.types.vote import Certificate, Vote, VoteKind
 from p2p_aios.units import ZERO_HASH, Address, Epoch, Hash, Millis, Signature, View
 from testnet.lab.simulate.application import state_after
+from testnet.lab.simulate.surroundings import Surroundings
 from testnet.lab.simulate.validator import Villain
 
 
@@ -18,6 +20,16 @@ class Equivocator(Villain):
     Attacks the quorum: two quorums always have an honest voter in common, so a view can notarize at
     most one block.
     """
+
+    def __init__(self, world: Surroundings, index: int, keys: KeyPair) -> None:
+        super().__init__(world, index, keys)
+        self._parent_states: dict[Hash, Hash] = {}
+        """They outlast a crash, after which a proposal may be repeated before its parent is
+        executed again."""
+
+    def _build(self, task: Build) -> None:
+        self._parent_states[task.parent] = self._state_of(task.parent)
+        super()._build(task)
 
     def transmit(self, recipients: tuple[Address, ...], message: CommitteeMessage) -> None:
         some, rest = self.halves(recipients)
@@ -35,7 +47,7 @@ class Equivocator(Villain):
     def _twin(self, proposal: Proposal) -> Proposal:
         header = proposal.block.header
         body = (b"the other one",)
-        state = state_after(self._state_of(header.parent), header.height, body)
+        state = state_after(self._parent_states[header.parent], header.height, body)
         twin = Block(replace(header, tx_root=transactions_root(body), state_root=state), body)
         vote = self.vote(VoteKind.NOTARIZE, proposal.vote, block_hash(twin.header))
         return replace(proposal, block=twin, vote=vote)
