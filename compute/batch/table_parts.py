@@ -28,7 +28,13 @@ from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import ParquetParts
 from p2p_aios.tables.reader import TablePurpose
-from p2p_aios.tables.rows import check_total, find_headers, only_values
+from p2p_aios.tables.rows import (
+    LEFT_OUT_NOTE,
+    check_total,
+    describe_left_out,
+    find_headers,
+    only_values,
+)
 from p2p_aios.tables.scanning import UntypedTable
 from p2p_aios.tables.times import with_periods
 from p2p_aios.tables.unpacking import PlainFile
@@ -75,7 +81,7 @@ def open_marked(
     def table(
         read: Callable[[], _MarkedParts], is_written: bool = False, separator: str = ""
     ) -> UntypedTable:
-        rows = partial(_written_rows, keeps_last) if is_written else _typed_rows
+        rows = partial(_written_rows, keeps_last, notes) if is_written else _typed_rows
         own = replace(options, separator=separator)
         return UntypedTable(
             path,
@@ -118,6 +124,7 @@ def needs_keeping_apart(path: Path, options: TableOptions) -> bool:
     with open_marked(path, options, new, TablePurpose()) as table:
         if _may_have_long_digits(path, options) and any(map(has_long_digits, table.read())):
             return True
+    new = [note for note in new if not note.endswith(LEFT_OUT_NOTE)]
     if not new:  # Shared labels and a row of units get a note.
         return False
     with open_marked(path, options, old, TablePurpose(keeps_apart=False)):
@@ -203,10 +210,10 @@ def _typed_rows(path: Path, options: TableOptions, parts: _MarkedParts) -> Itera
 
 
 def _written_rows(
-    keeps_last: bool, path: Path, options: TableOptions, parts: _MarkedParts
+    keeps_last: bool, notes: list[str], path: Path, options: TableOptions, parts: _MarkedParts
 ) -> Iterator[pa.Table]:
     header: list[pa.Table] = []
-    gaps = 0
+    gaps = rows_before = left_out = first_left_out = 0
     for part, broken in parts:
         cells = pa.concat_tables([*header, part])
         is_broken = np.isin(np.arange(-len(header), len(part)), broken)
@@ -220,7 +227,13 @@ def _written_rows(
                 gaps -= (rows := min(gaps, GAP_ROWS_MAX))
                 yield pa.table({BROKEN: np.zeros(rows, np.bool_)})
             gaps += int((~is_kept).sum())
+        elif len(lost := np.flatnonzero(~(is_kept | is_broken)[len(cells) - len(part) :])):
+            first_left_out = first_left_out if left_out else rows_before + int(lost[0])
+            left_out += len(lost)
+        rows_before += len(part)
         marked = cells.append_column(BROKEN, [is_broken])
         yield marked if is_kept.all() else marked.filter(is_kept | is_broken)
+    if left_out and (note := describe_left_out(path, left_out, first_left_out)) not in notes:
+        notes.append(note)
     if options.skip_footer is None:
         check_total(cells.filter(is_kept), lambda *_: f"{path}, last row")

@@ -42,7 +42,7 @@ from p2p_aios.tables.names import column_key, default_name, find_columns, quoted
 from p2p_aios.tables.notations import Notation, grouped_number
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
-from p2p_aios.tables.rows import check_total, only_values
+from p2p_aios.tables.rows import check_total, describe_left_out, only_values
 from p2p_aios.tables.times import as_steps, with_periods
 
 PANDAS_INDEX: Final = re.compile(r"__index_level_\d+__|Unnamed: 0")
@@ -189,6 +189,8 @@ def type_cells(
         if purpose.keeps_gaps and loaded.table.num_columns == 1:
             is_written = table.column(0).is_valid().to_numpy()
             is_kept = np.logical_or.accumulate(is_written[::-1])[::-1]
+        elif purpose.levels and not is_kept.all():  # A model is to give each row a result.
+            notes.append(describe_left_out(path, int((~is_kept).sum()), int(is_kept.argmin())))
         table = table if is_kept.all() else table.filter(is_kept)
         loaded = replace(loaded, table=table, lines=lines[is_kept])
         if options.skip_footer is None:

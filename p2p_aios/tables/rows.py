@@ -6,6 +6,7 @@ files that somebody has appended to the first one.
 
 import re
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Final
 
 import numpy as np
@@ -20,6 +21,7 @@ from p2p_aios.tables.notations import matches
 
 TOTAL_COLUMNS: Final = 3
 """The word of a row of totals is in one of so many first columns."""
+LEFT_OUT_NOTE: Final = "rows whose cells are all empty, or repeat the header, get no result"
 _TOTAL: Final = re.compile(r"(grand )?(totals?|totale|totaal|sum|summe|gesamt|suma|somme):?")
 
 
@@ -45,6 +47,11 @@ def only_values(cells: pa.Table) -> tuple[pa.Table, NDArray[np.bool_]]:
         used = names[: names.index(used[-1]) + 1]
     is_kept[[row for row, _ in headers]] = False
     return cells.select(used or names), is_kept
+
+
+def describe_left_out(path: Path, count: int, kept_before: int) -> str:
+    """Make the note for rows that `only_values` has left out, so that later results move up."""
+    return f"{path}, {count:,} left out (first in row {kept_before + 1:,}): {LEFT_OUT_NOTE}"
 
 
 def find_headers(cells: pa.Table) -> Iterator[tuple[int, list[int]]]:

@@ -15,6 +15,7 @@ from compute.batch.api import choose_model
 from compute.batch.calculating import open_engine
 from compute.contributor.api import BatchConsent
 from compute.contributor.standalone.inputs import InputFetcher
+from compute.engines import list_engines
 from compute.sdk.batches import BatchTerms, DisputeOutcome
 from compute.sdk.buying.confidential import desk, draw
 from compute.sdk.buying.offers import require_opt_ins
@@ -27,6 +28,8 @@ from p2p_aios.types.pretrained import AllowedBases
 from tests.jobs.buying import account, alice, ask, check_run, patch_buyer, refusal, wait_until
 from tests.jobs.confidential import Purchase, terms_for
 from tests.jobs.network import job_network
+from tests.onnx_models.applying import save
+from tests.onnx_models.test_former import CODES, FLAGS
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios")]
 
@@ -113,6 +116,27 @@ def test_a_false_size_is_handed_back_without_harm(net, aios, flags):
         assert "job_declined" in error
         (offer,) = offers_of(net).workers
         assert (offer.bond, offer.condition.name) == (bond, "READY")
+
+
+def test_workers_of_version_1_run_all_but_rows_that_it_misreads(net, aios):
+    save(CODES, "codes.onnx")
+    save(FLAGS, "flags.onnx")
+    Path("odd.csv").write_text("code,flag\n,true\n")
+    Path("plain.csv").write_text("flag\nTrue\n")
+    engines = tuple(replace(it, format_version=1) if it.is_brought else it for it in list_engines())
+    with (
+        patch("compute.engines.list_engines", lambda: engines),
+        net.working(batches=accepting(1)),
+    ):
+        for rows, name, result in ("odd", "codes", [0, 0]), ("plain", "flags", [0, 1]):
+            job = "predict", f"{rows}.csv", f"{name}.onnx"
+            Purchase(net, f"{name}.csv", job).finish(BatchTerms())
+            values = Path(f"{name}.csv").read_text().splitlines()[1].split(",")[:2]
+            assert [*map(float, values)] == result
+        before, command = account(net), ("job", "run", "predict", "odd.csv", "--model")
+        error = refusal(aios, *command, "flags.onnx", "-o", "refused.csv", "--yes")
+        assert "do not list the engine predict/onnx 4.2" in error
+        assert account(net).balance == before.balance
 
 
 def test_a_callers_name_never_opens_a_path_of_the_node(tmp_path, monkeypatch):

@@ -27,7 +27,10 @@ from compute.engines import FormatEntry
 from p2p_aios import jobs
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import ModelQuestion
+from tests.cli.conftest import home as home
+from tests.cli.conftest import run as run
 from tests.onnx_models.applying import CLASSIFIER, predict, save, table
+from tests.onnx_models.applying import aios as aios
 from tests.onnx_models.applying import here as here
 from tests.toy.plugins import installed
 
@@ -126,6 +129,29 @@ def test_the_export_of_aios_reads_and_warns_as_its_folder():
     assert own_notes == notes != []
 
 
+@pytest.mark.parametrize("label", ["late", "wait"])
+def test_the_export_of_aios_keeps_the_types_of_its_folder(label):
+    hours = pd.to_timedelta(np.arange(200) % 50, unit="h")
+    frame = pd.DataFrame({"stay": hours.astype("timedelta64[ns]")})
+    frame[label] = hours > "1 day" if label == "late" else 2 * hours
+    jobs.train(frame, label=label, model="linear", local=True, out="model")
+    new = pd.DataFrame({"stay": hours[[3, 45]].astype("timedelta64[s]")})
+    models = "model/model.onnx", "model"
+    ours, theirs = (jobs.predict(new, model=it, local=True).prediction for it in models)
+    assert ours.dtype == theirs.dtype
+    if label == "late":
+        assert ours.tolist() == [False, True]
+    else:
+        assert abs(ours - theirs).max() < pd.Timedelta("1 min")
+
+
+def test_durations_get_a_note_that_names_their_unit():
+    save(PAIR)
+    pd.DataFrame({"a": np.array([2], "timedelta64[ms]"), "b": 0}).to_parquet("rows.parquet")
+    assert predict("rows.parquet", notes=(notes := []))["prediction"] == [2]
+    assert "as numbers of ms" in notes[0]
+
+
 @pytest.mark.parametrize(
     ("header", "columns", "has_note"),
     [
@@ -178,3 +204,24 @@ def test_recognizing_a_name_imports_neither_batches_nor_the_executor():
     code = "import sys, compute.formats.onnx.model; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert not {"compute.batch.api", "compute.exact.graph.calls", "numba"} & {*modules}
+
+
+@pytest.mark.parametrize("source", ["rows.csv", "shards"])
+def test_a_row_of_empty_cells_gets_a_note(aios, source):
+    save(PAIR)
+    Path("shards").mkdir()
+    for name in "rows.csv", "shards/0.csv":
+        table("a,b", "3,1", "", ",", "a,b", "5,1", name=name)
+    table("a,b", name="shards/1.csv")
+    told = aios(f"job run predict {source} --model model.onnx --local -o out.csv").err
+    assert pd.read_csv("out.csv").prediction.tolist() == [2, 4]
+    assert told.count("2 left out (first in row 2)") == 1
+
+
+def test_a_trained_model_tells_of_such_a_row_too(aios):
+    lines = [f"{n},{n % 7},{n % 3}" for n in range(90)]
+    jobs.train(table("a,b,y", *lines), label="y", model="linear", local=True, out="model")
+    table("a,b,y", "3,1,0", ",,", "5,1,1")
+    for command in "model predict model", "model score model", "job run predict --local":
+        flags = "--model model -o out.csv" if command.startswith("job") else ""
+        assert "1 left out (first in row 2)" in aios(f"{command} rows.csv {flags}").err

@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 from compute.batch.api import RowError
 from compute.exact.graph.form import Tensor
 from compute.exact.quantize import Int64s
-from compute.features.api import naming_cell, read_values, transform
+from compute.features.api import doubt_type, naming_cell, read_typed, read_values, transform
 from compute.features.cells import as_text, value_key
 from compute.features.document import DateFeature, NumberFeature, TextFeature, VectorFeature
 from compute.formats.onnx.categories import NONE, map_spellings
@@ -31,6 +31,7 @@ RowErrors = dict[int, RowError]
 _UNKNOWN: Final = "none of the model's categories; are they rare, or spelled in another way?"
 _TWINS: Final = "taken for one category, but the model has several that differ only in blanks"
 _AS_NONE: Final = "missing, and taken for the model's category 'None'"
+_DURATIONS: Final = "durations, which the model gets as numbers of {}; has it learned that unit?"
 _INFINITE: Final = "infinite, or too large for the model's type"
 _MISSING: Final = "missing, and the model gets NaN"
 
@@ -38,7 +39,10 @@ _MISSING: Final = "missing, and the model gets NaN"
 class InputReader:
     """One input of a graph, with the names of its columns."""
 
-    def __init__(self, model: "Companions", place: int, names: list[str]) -> None:
+    def __init__(
+        self, model: "Companions", place: int, names: list[str], *, reads_types: bool
+    ) -> None:
+        self._reads_types, self._doubts = reads_types, dict[str, None]()
         self.names, self._model, self._input = names, model, model.document.inputs[place]
         feature = model.features.features[place] if model.features else None
         self._feature = None if isinstance(feature, VectorFeature) else feature
@@ -71,10 +75,11 @@ class InputReader:
         shape, columns = fit_shape(own, (len(self.names),)), list[Any]()
         for name, known in zip(self.names, self._categories, strict=True):
             with naming_cell(name, start):
+                column = self._convert(name, part[name])
                 if own.is_text:
-                    columns.append(self._read_texts(name, part[name], known))
+                    columns.append(self._read_texts(name, column, known))
                 else:
-                    columns.append(x := self._read_numbers(table, name, part[name], errors))
+                    columns.append(x := self._read_numbers(table, name, column, errors))
                     self._mark_numbers(name, x, known)
         if own.is_text:
             return columns
@@ -90,10 +95,22 @@ class InputReader:
 
     def describe_odd(self) -> list[str]:
         """Make notes as `OddValueTally`. They repeat no value, which may be private."""
-        return [
+        counts = [
             f"{n:,} of {self._rows:,} values of {quoted(name)} are {why} (first in row {at + 1})"
             for (name, why), (n, at) in self._odd_counts.items()
         ]
+        return [*self._doubts, *counts]
+
+    def _convert(self, name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
+        """Only the features of an export of AIOS tell how a model has learned times."""
+        features, use = self._model.features, self._feature
+        if features and use:
+            self._doubts |= dict.fromkeys(doubt_type(features, use, column))
+            return read_typed(features, use.name, column) if self._reads_types else column
+        if pa.types.is_duration(column.type):
+            why = _DURATIONS.format(column.type.unit)
+            self._odd_rows[name, why] = column.is_valid().to_numpy()
+        return column
 
     def _mark_numbers(self, name: str, x: Tensor, known: list[Any] | None) -> None:
         self._odd_rows[name, _INFINITE] = np.isinf(x)

@@ -8,7 +8,8 @@ import pyarrow as pa
 
 from compute.batch.api import ClassColumns, ReadingOptions, predicted_cells, read_threshold
 from compute.exact.graph.form import TEXT, Tensor
-from compute.export.api import PredictedRows
+from compute.export.api import PredictedRows, type_predictions
+from compute.features.document import FeaturesDocument
 from compute.formats.onnx.document import GraphDocument, OutputForm, RowTerms, ScoreKind
 from compute.formats.onnx.layout import is_regression, read_scores, type_classes
 from compute.formats.onnx.results import ResultCodec
@@ -20,7 +21,15 @@ class GraphColumns:
 
     is_prediction = True
 
-    def __init__(self, document: GraphDocument, terms: RowTerms, options: ReadingOptions) -> None:
+    def __init__(
+        self,
+        document: GraphDocument,
+        terms: RowTerms,
+        options: ReadingOptions,
+        typed: FeaturesDocument | None = None,
+    ) -> None:
+        """typed: the features of an export of AIOS, if its label has a type of its own."""
+        self._typed = typed if document.classes or is_regression(terms.layout) else None
         self._layout = layout = terms.layout
         self._codec = ResultCodec(layout, document.classes, terms.result_bytes)
         deciding, self._threshold = {layout.label, layout.scores} - {None}, read_threshold(options)
@@ -49,6 +58,8 @@ class GraphColumns:
         for place in others:
             y = outputs[place]
             cells += [_nest(layout.forms[place], y)] if isinstance(y, list) else map(_column, y.T)
+        if self._typed and not is_csv:
+            cells[0] = type_predictions(self._typed, cells[0].to_numpy(zero_copy_only=False))
         return cells
 
     def decide(self, values: bytes) -> tuple[Tensor, Tensor]:

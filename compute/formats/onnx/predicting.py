@@ -24,6 +24,8 @@ from compute.batch.api import (
     TableTask,
     join_pieces,
 )
+from compute.export.api import has_own_type
+from compute.features.document import FeaturesDocument
 from compute.formats.onnx.columns import GraphColumns
 from compute.formats.onnx.document import VERSION
 from compute.formats.onnx.metering import fit_model
@@ -63,6 +65,11 @@ class GraphPredictTask(TableTask):
         ):
             return older if all(map(_are_same, ours, theirs)) else newer
 
+    def needs_types(self, path: Path, options: ReadingOptions) -> bool:
+        features = self._features
+        is_typed = features is not None and (bool(features.types) or has_own_type(features))
+        return is_typed or super().needs_types(path, options)
+
     def fitted_to(self, path: Path, options: ReadingOptions) -> Self:
         fit = partial(self._fit, path, options)
         return replace(self, model=fit(self._model).with_fields(refit=fit))
@@ -97,11 +104,17 @@ class GraphPredictTask(TableTask):
         return np.stack([sizes, results, self.model.row_work + BYTE_WORK * sizes], axis=1)
 
     def columns(self, options: ReadingOptions) -> GraphColumns:
-        return GraphColumns(self._model.document, self._model.terms, options)
+        features = self._features if self.reads_types else None
+        typed = features if features and has_own_type(features) else None
+        return GraphColumns(self._model.document, self._model.terms, options, typed)
 
     @property
     def _model(self) -> OnnxModel:
         return cast(OnnxModel, self.model)
+
+    @property
+    def _features(self) -> FeaturesDocument | None:
+        return self._model.beside.features if self._model.beside else None
 
     @cached_property
     def _codec(self) -> ResultCodec:

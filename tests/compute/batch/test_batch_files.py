@@ -65,7 +65,8 @@ def check_as_predict(source, document, options=PLAIN):
     model = chosen.model.trained.with_decision(
         options.positive, options.threshold and float(options.threshold)
     )
-    told = write_predictions(model, as_table(source, document), wanted, options.keep)
+    told = write_predictions(model, as_table(source, document, read := []), wanted, options.keep)
+    told += [note for note in read if "left out (first in row" in note]
     header, *lines = wanted.getvalue().decode().splitlines()
     assert out.read_text().splitlines() == [f"{header},error", *(f"{line}," for line in lines)]
     assert set(notes) == {note for note in told if "formulas" not in note}
