@@ -9,7 +9,9 @@ from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.ledger.lookup import read_committee, read_validator
 from p2p_aios.network.identity import peer_id_of
 from p2p_aios.node.identity import NodeKeys
+from p2p_aios.node.voting.restoring import begin_new
 from p2p_aios.types.committee import Member as Seated
+from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
 from p2p_aios.units import Address, Amount
 from tests.live.node_cluster import Cluster, Member, open_cluster
@@ -34,16 +36,7 @@ async def test_a_newcomer_gets_a_seat_and_a_founder_leaves(tmp_path: Path) -> No
         everybody, cluster.members = cluster.members, cluster.members[:1]
         newcomer = await cluster.start("newcomer", NodeKeys(PEER, NEWCOMER))
         cluster.members = [*everybody, newcomer]
-        chain = beacon_chain(beacon_seed(NEWCOMER.secret, NETWORK), PARAMS.beacon_chain_length)
-        action = RegisterValidator(
-            NEWCOMER.public_key,
-            ALICE.address,
-            peer_id_of(PEER.secret),
-            PEER.sign_digest(peer_claim(cluster.founders.chain_id, NEWCOMER.address)),
-            chain.anchor,
-            PARAMS.validator_bond_min,
-        )
-        await cluster.submit(NEWCOMER, action, through=newcomer)
+        await register(cluster, newcomer)
         await until_proposer(cluster, NEWCOMER.address)
         await cluster.submit(leaver, RetireValidator(), through=newcomer)
         # Its influence remains, and can now count for somebody else.
@@ -56,6 +49,38 @@ async def test_a_newcomer_gets_a_seat_and_a_founder_leaves(tmp_path: Path) -> No
         assert max(weights) < 1.1 * min(weights)
         await cluster.until_height(left + 10)
         assert leaver.address not in proposers(newcomer, left)
+
+
+@pytest.mark.slow
+async def test_a_newcomer_votes_although_the_others_are_no_quorum(tmp_path: Path) -> None:
+    leaver = Founders(2).validators[0]
+    rich = (ALICE, NEWCOMER, leaver)
+    async with open_cluster(tmp_path, count=2, params=PARAMS, rich=rich) as cluster:
+        for seat in range(2):
+            await cluster.start_validator(seat)
+        begin_new(tmp_path / "newcomer")
+        newcomer = await cluster.start("newcomer", NodeKeys(PEER, NEWCOMER))
+        await register(cluster, newcomer)
+        await cluster.submit(leaver, RetireValidator(), through=newcomer)
+        await cluster.until(lambda: not is_active(newcomer, leaver.address))
+        await cluster.until(lambda: is_active(newcomer, NEWCOMER.address))
+        await cluster.submit(leaver, BackValidator(NEWCOMER.address), through=newcomer)
+        await until_proposer(cluster, NEWCOMER.address)
+        weights = [member.weight for member in committee(newcomer)]
+        assert not is_quorum(max(weights), sum(weights))
+
+
+async def register(cluster: Cluster, newcomer: Member) -> None:
+    chain = beacon_chain(beacon_seed(NEWCOMER.secret, NETWORK), PARAMS.beacon_chain_length)
+    action = RegisterValidator(
+        NEWCOMER.public_key,
+        ALICE.address,
+        peer_id_of(PEER.secret),
+        PEER.sign_digest(peer_claim(cluster.founders.chain_id, NEWCOMER.address)),
+        chain.anchor,
+        PARAMS.validator_bond_min,
+    )
+    await cluster.submit(NEWCOMER, action, through=newcomer)
 
 
 def is_active(member: Member, validator: Address) -> bool:
