@@ -17,7 +17,7 @@ from sklearn.linear_model import LogisticRegression
 from sklearn.metrics import roc_auc_score
 from sklearn.multiclass import OneVsRestClassifier
 from sklearn.pipeline import make_pipeline
-from sklearn.preprocessing import OneHotEncoder
+from sklearn.preprocessing import OneHotEncoder, OrdinalEncoder
 from sklearn.svm import SVC, LinearSVC
 from xgboost import XGBClassifier
 
@@ -81,6 +81,16 @@ def test_a_gap_or_a_fraction_among_codes_is_no_other_category(imputer):
     assert any("of 'plan' are missing" in note for note in notes) != bool(imputer)
     assert_answers([{"age": 0.5, "plan": plan} for plan in (None, 0, 0.5, 4)], expected)
     assert fit("rows.csv").spec.engine.format_version == 1
+
+
+@pytest.mark.parametrize("options", [{}, {"encoded_missing_value": 7}], ids=str)
+def test_an_ordinal_encoder_gives_a_gap_no_code_of_its_own(options):
+    source = table("town,ward,plan", "Oslo,1,a", ",2,b", "Pune,,a")
+    rows = pd.read_csv(source, dtype={"town": object, "ward": "float32", "plan": object})
+    steps = (OrdinalEncoder(**options), ["town", "plan"]), (OrdinalEncoder(), ["ward"])
+    model = make_column_transformer(*steps).fit(rows)
+    onnx.save(to_onnx(model, rows[:1]), "model.onnx")
+    np.testing.assert_equal(scores_of(predict(source), "_"), model.transform(rows))
 
 
 def test_a_gap_chooses_no_embedding_and_other_casts_still_cut():

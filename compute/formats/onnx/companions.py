@@ -116,7 +116,7 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     folders = [home.parent, home] if home.name == "onnx" else [home]
     files = {name: at / name for at in folders for name in _NAMES if os.path.isfile(at / name)}
     first = _read_first(file, files, imported)
-    document, tokens, notes = first.document, first.tokens, []
+    document, tokens, notes = first.document, first.tokens, list[str]()
     texts = list_text_categories(first.categories, document.inputs, VERSION)
     document = replace(document, categories=texts)
     if tokens is not None:

@@ -22,6 +22,7 @@ _KEEPING_GAPS: Final = """
 """.split()  # noqa: SIM905
 """They choose or scale the floats of an input. A network's first layer ends the search."""
 _JOINING: Final = ("ArrayFeatureExtractor", "Cast", "Concat", "Slice", "Sub")
+_CODES: Final = ("values_int64s", "values_floats")
 _NORMS: Final = ("Div", "LpNormalization", "Normalizer")
 
 
@@ -29,7 +30,9 @@ def correct_graph(imported: ImportedModel) -> Graph:
     """Give the graph that AIOS runs. If no rule applies, that is the imported one itself."""
     editor = _Editor(imported)
     for term in editor.terms:
-        if term.operator == "Cast":
+        if term.operator == "Cast" and _target(term).kind == "f":
+            editor.keep_missing_codes(term)
+        elif term.operator == "Cast":
             editor.keep_gaps(term)
         elif term.operator == "TreeEnsembleClassifier":
             editor.decide_by_scores(term)
@@ -72,6 +75,25 @@ class _Editor:
         lowest = np.array(np.iinfo(dtype).min, dtype)
         cast.operator, cast.inputs, cast.attributes = "Where", [is_kept, whole, lowest], {}
         self.has_changed = True
+
+    def keep_missing_codes(self, cast: Term) -> None:
+        """The `OrdinalEncoder` of scikit-learn leaves a gap missing, but skl2onnx gives it a code.
+
+        Its columns are joined before this cast, so all of them become floats.
+        """
+        if not self._is_of_sklearn:
+            return
+        sources = [*_walk_back(cast, ("Concat", "Reshape"))][1:]
+        encoders = [term for term in sources if term.operator not in ("Concat", "Reshape")]
+        if not all(map(_gives_codes, encoders)):
+            return
+        for term in encoders if any(map(_numbers_gaps, encoders)) else ():
+            codes = _read_list(term, "values_").astype(np.float32)
+            if _numbers_gaps(term):
+                codes[-1] = np.nan
+            if term.attributes.pop("values_int64s", None) is not None:
+                term.attributes["default_float"] = float(term.attributes.pop("default_int64", -1))
+            term.attributes["values_floats"], self.has_changed = codes, True
 
     def decide_by_scores(self, trees: Term) -> None:
         """Mend the forms for two classes that `TreeClassifier` refuses or misreads.
@@ -122,7 +144,7 @@ class _Editor:
         if not (isinstance(joined, Output) and joined.term.operator == "Concat"):
             return
         norms = [Output(it) for it in self._readers[joined] if it.operator in _NORMS]
-        sources = [*_walk_back(joined.term)]
+        sources = [*_walk_back(joined.term, _JOINING)]
         models = [term for term in sources if term.operator not in _JOINING]
         if not (models and all(map(_has_margins, models))):
             return
@@ -189,6 +211,17 @@ def _as_regressor(attributes: dict[str, Attribute]) -> dict[str, Attribute]:
     return {**renamed, "n_targets": 2}
 
 
+def _gives_codes(term: Term) -> bool:
+    return term.operator == "LabelEncoder" and bool({*_CODES} & term.attributes.keys())
+
+
+def _numbers_gaps(encoder: Term) -> bool:
+    """Whether its last key is a gap, which has no code of the user's choice."""
+    keys, codes = _read_list(encoder, "keys_"), _read_list(encoder, "values_")
+    is_gap = len(keys) > 1 and str(keys[-1]) == "nan"
+    return is_gap and np.array_equal(codes, np.arange(len(keys)))
+
+
 def _has_margins(term: Term) -> bool:
     if term.operator == "SVMClassifier":
         return not len(_read_list(term, "prob_a"))
@@ -205,12 +238,12 @@ def _turns_sign(term: Term) -> bool:
     return term.operator == "Neg" or (term.operator == "Mul" and has_minus)
 
 
-def _walk_back(last: Term) -> Iterator[Term]:
-    """List a node and those before it, as far as they only choose and join columns."""
+def _walk_back(last: Term, passing: Sequence[str]) -> Iterator[Term]:
+    """List a node and those before it, as far as they have these operators."""
     waiting, seen = [last], {last}
     while waiting:
         yield (term := waiting.pop())
-        inputs: Sequence[Value | None] = term.inputs if term.operator in _JOINING else ()
+        inputs = term.inputs if term is last or term.operator in passing else ()
         for value in inputs:
             if isinstance(value, Output) and value.term not in seen:
                 seen.add(value.term)
