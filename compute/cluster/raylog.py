@@ -2,6 +2,7 @@
 
 import os
 import re
+from itertools import count, takewhile
 from pathlib import Path
 from typing import Final
 
@@ -53,7 +54,10 @@ def find_cause(logs: Path, output: str, head: str | None, node_ip: str) -> str:
 
     logs: Ray's folder of them. output: of `ray start`. head: host:port, or None on the head itself.
     """
-    words = read_since(logs / "raylet.out", 0)
+    # Each further start of this machine under the same head has a numbered log.
+    numbered = (logs / f"raylet.{number}.out" for number in count(1))
+    *_, latest = logs / "raylet.out", *takewhile(Path.exists, numbered)
+    words = read_since(latest, 0)
     if head is not None:
         if not is_listening(head) or _HEAD_LOST.search(words):
             return f"the head at {head} has stopped, or the network to it has failed"

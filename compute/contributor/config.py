@@ -63,7 +63,7 @@ class SiteData:
 
 @dataclass(frozen=True, slots=True)
 class OwnHead:
-    """A Ray head that the worker starts for itself. What is None is chosen at the start."""
+    """A Ray head that the worker starts for itself. What is None, the worker chooses."""
 
     cpus: Cores | None = None
     node_ip: str | None = None
