@@ -1,6 +1,6 @@
 """The columns that the results of a task give in an output, and those that several tasks use."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
@@ -111,7 +111,15 @@ class ClassColumns:
 
 def is_result(columns: ResultColumns, value: bytes) -> bool:
     """Tell whether this is one sound value."""
-    return columns.value_bytes in (0, len(value)) and columns.is_sound(value)
+    return columns.value_bytes in (0, len(value)) and passes(columns.is_sound, value)
+
+
+def passes(is_sound: Callable[[bytes], bool], values: bytes) -> bool:
+    """Apply a check to the bytes of a worker. If it fails in any way, they are unsound."""
+    try:
+        return is_sound(values)
+    except Exception:  # noqa: BLE001  # boundary: no bytes of a worker may end a run
+        return False
 
 
 def float_result(numbers: Sequence[float], is_cut: bool = False) -> RowResult:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Annotated, Any, Final, Self
 
 from compute.batch.sequences import PackedSequence
-from p2p_aios.codec import schema
+from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
@@ -18,6 +18,8 @@ from p2p_aios.types.engines import EnginePart
 
 _ARRAY: Final = 0x80
 """CBOR begins an array as it writes its length, but with this bit."""
+_VALUES_MAX: Final = 1 << 20
+"""Far more than the largest part has, so that only large blobs need to be counted."""
 _Bytes = Annotated[bytes, Size(0, PART_BYTES_MAX)]
 
 
@@ -144,6 +146,7 @@ def _array_head(count: int) -> bytes:
 
 def _decode(kind: Any, blob: bytes, count: int) -> tuple[Any, ...]:
     try:
+        cbor.require_few_values(blob, _VALUES_MAX)
         entries: tuple[Any, ...] = schema.decode_as(kind, blob, PART_BYTES_MAX)
     except Invalid as fault:
         raise Invalid("part_malformed", f"this is no part of a batch: {fault.message}") from None

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from compute.answers.api import OpenedModel, load_weights, require_skill, skills_of
 from compute.answers.skills import Json, ReadQuestion, parse_object
 from compute.batch.blocks import Questions
-from compute.batch.columns import ResultColumns, is_result
+from compute.batch.columns import ResultColumns, is_result, passes
 from compute.batch.entries import rebuild_row
 from compute.batch.parts import EvenResults, RowResult
 from compute.batch.reading import TableInput, has_types_to_keep
@@ -108,10 +108,11 @@ class RowTask(ABC):
 
     def find_failed(self, results: Sequence[RowResult]) -> list[int]:
         """List the places of the results for which `write` would give an error."""
-        return [at for at, it in enumerate(results) if it.error or not self.is_sound(it.value)]
+        pairs = enumerate(results)
+        return [at for at, it in pairs if it.error or not passes(self.is_sound, it.value)]
 
     def is_sound(self, _value: bytes, /) -> bool:
-        """Tell whether `write` can use the value of a result."""
+        """Tell whether `write` can use the value of a result. An exception means that it cannot."""
         return True
 
     def load(self) -> None:
@@ -253,7 +254,7 @@ class TableTask(RowTask):
         if (
             isinstance(results, EvenResults)
             and results.value_bytes == self.value_bytes
-            and self._usual_columns.is_sound(results.values)
+            and passes(self._usual_columns.is_sound, results.values)
         ):
             return []
         return super().find_failed(results)

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from compute.batch.blocks import RowBlock, RowError, other_places
-from compute.batch.columns import ResultColumns, is_result
+from compute.batch.columns import ResultColumns, is_result, passes
 from compute.batch.parts import EvenResults, RowResult
 from compute.batch.record import ReadingOptions
 from compute.export.api import kept_cells
@@ -135,7 +135,7 @@ class TableOutput:
         if (
             isinstance(results, EvenResults)
             and (len(results), results.value_bytes) == (len(block.questions), columns.value_bytes)
-            and columns.is_sound(results.values)
+            and passes(columns.is_sound, results.values)
         ):
             return results.values, errors, []
         values, cut = [], []

@@ -27,8 +27,7 @@ CURVE_POINTS_MAX: Final = 256
 LOSS_MAX: Final = 1 << 16
 """A larger loss of a step is noted as this one."""
 CHECKPOINT_BYTES_MAX: Final = STATE_BYTES_MAX - (1 << 16)
-_VALUES_MAX: Final = 1 << 17
-_STRING_TYPES: Final = (2, 3)
+_VALUES_MAX: Final = (1 << 17) - 1
 _T = TypeVar("_T")
 StepCount = Annotated[int, Range(0, STEPS_MAX)]
 RowCount = Annotated[int, Range(0, 2**32)]
@@ -192,16 +191,8 @@ def decode_bulky(kind: type[_T], blob: bytes) -> _T:
 
     Raises Invalid as `schema.decode`.
     """
-    at = 0
-    for _ in range(_VALUES_MAX):
-        if at >= len(blob):
-            return schema.decode(kind, blob, STATE_BYTES_MAX)
-        major, short = divmod(blob[at], 32)
-        count, head = cbor.read_count(bytes([short]) + blob[at + 1 : at + 9], 0)
-        if short > 27:
-            raise Invalid("cbor_malformed", "a value has no definite length")
-        at += head + (count if major in _STRING_TYPES else 0)
-    raise Invalid("too_large", f"a blob of a training has at most {_VALUES_MAX:,} values")
+    cbor.require_few_values(blob, _VALUES_MAX)
+    return schema.decode(kind, blob, STATE_BYTES_MAX)
 
 
 def demand(condition: object, cause: FailureCause) -> None:

@@ -30,6 +30,8 @@ SMALL_ROWS_MAX: Final = 100_000
 SMALL_BYTES_MAX: Final = 64 << 20
 """AIOS 0.13.1 took jobs up to these sizes. No larger file is ever held in memory."""
 PAGE_BYTES: Final = 2 << 20
+ROW_BYTES_MAX: Final = 8 << 20
+"""What a `JsonValue` holds."""
 INDEX: Final = "output.index"
 """Where each line of the output begins."""
 _OFFSET: Final = struct.Struct("<Q")
@@ -108,10 +110,21 @@ def read_page(folder: Path, offset: int, limit: int) -> tuple[JsonValue, ...]:
             index.seek(offset * _OFFSET.size)
             output.seek(*_OFFSET.unpack(index.read(_OFFSET.size)))
             for line in islice(output, limit):
-                rows.append(JsonValue(line.decode()))
+                rows.append(JsonValue(_fit_row(line)))
                 if (size := size + len(line)) >= PAGE_BYTES:
                     break
     except FileNotFoundError:
         why = f"the node keeps the rows of a job for {KEPT_DAYS} days, and these are gone"
         raise Invalid("job_expired", why) from None
     return tuple(rows)
+
+
+def _fit_row(line: bytes) -> str:
+    """A result may be longer as JSON than in its part, and then fits into no answer."""
+    if len(line) <= ROW_BYTES_MAX:
+        return line.decode()
+    code, why = "answer_too_large", "this row is too long for a page; download the job's output"
+    row = json.loads(line)
+    if row.keys() == {"id", "custom_id", "response", "error"}:
+        return json.dumps(row | {"response": None, "error": {"code": code, "message": why}})
+    return json.dumps({"error": f"{code}: {why}"})

@@ -17,6 +17,7 @@ DEPTH_MAX: Final = 16
 """Deepest nesting of arrays."""
 _COUNT: Final = 0x00
 _BYTES: Final = 0x40
+_TEXT: Final = 0x60
 _ARRAY: Final = 0x80
 
 
@@ -113,6 +114,25 @@ def decode_lenient(data: bytes, bytes_max: int = MESSAGE_BYTES_MAX) -> Any:
         )
     except (cbor2.CBORError, ValueError, TypeError, OverflowError, RecursionError) as error:
         raise Invalid("cbor_malformed", f"not CBOR: {error}") from None
+
+
+def require_few_values(data: bytes, values_max: int) -> None:
+    """Count the values of a large blob before it is decoded: each empty array takes 64 bytes then.
+
+    Raises Invalid: `too_large`, `cbor_malformed`.
+    """
+    if len(data) <= values_max:
+        return
+    at = 0
+    for _ in range(values_max + 1):
+        if at >= len(data):
+            return
+        kind, short = data[at] & 0xE0, data[at] & 0x1F
+        if short > 27:
+            raise Invalid("cbor_malformed", "a value has no definite length")
+        count, head = read_count(bytes([short]) + data[at + 1 : at + 9], 0)
+        at += head + (count if kind in (_BYTES, _TEXT) else 0)
+    raise Invalid("too_large", f"more than {values_max:,} values")
 
 
 def require_canonical(data: bytes, canonical: bytes) -> None:

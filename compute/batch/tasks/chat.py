@@ -28,6 +28,7 @@ from compute.answers.api import (
 )
 from compute.answers.chat import ChatSkill
 from compute.answers.skills import (
+    NUMBER_MAX,
     SEED,
     Json,
     ReadQuestion,
@@ -56,6 +57,7 @@ from p2p_aios.types.answers import ModelQuestion, Skill
 
 URL: Final = "/v1/chat/completions"
 PART_CHATS_MAX: Final = 1024
+_FINISH_REASONS: Final = ("stop", "length", "tool_calls")
 _TOOLS_SINCE: Final = 3
 _NO_TOOLS_YET: Final = "The tools were not used: they need upgraded workers, or --local."
 _DECODING_COST: Final = 3
@@ -268,11 +270,42 @@ def estimate_gguf_work(sizes: Architecture, weights_bytes: int, prompt: int, ans
 def write_response(value: bytes, id: str, model: str) -> Json | None:
     """Write the value of a result as OpenAI does. None if it is no answer."""
     try:
-        body = chat_completion(parse_object(value, "it"), f"chatcmpl-{id}", model)
+        if not _is_answer(output := parse_object(value, "it")):
+            return None
+        body = chat_completion(output, f"chatcmpl-{id}", model)
         response = {"status_code": 200, "request_id": f"req_{id}", "body": body}
         return response if read_response(response) == value else None
-    except (Invalid, LookupError, TypeError):
+    except Exception:  # noqa: BLE001  # boundary: the value is any bytes of a worker
         return None
+
+
+def _is_answer(output: Json) -> bool:
+    """Tell whether each field has its type, before anything is summed or written."""
+    calls, tokens = output.get("tool_calls", []), output.get("logprobs", [])
+    return (
+        isinstance(output["text"], str)
+        and output["finish_reason"] in _FINISH_REASONS
+        and all(_is_count(output[name]) for name in ("input_tokens", "output_tokens"))
+        and all(isinstance(call[name], str) for call in calls for name in ("name", "arguments"))
+        and isinstance(tokens, list)
+        and all(_is_token(token, has_others=True) for token in tokens)
+    )
+
+
+def _is_token(entry: Any, *, has_others: bool = False) -> bool:
+    match entry:
+        case {"token": str(), "bytes": list(spelled), "logprob": int() | float() | None, **rest}:
+            if not all(map(_is_count, spelled)):
+                return False
+            if not has_others:
+                return not rest
+            others = rest.pop("top_logprobs", None)
+            return not rest and isinstance(others, list) and all(map(_is_token, others))
+    return False
+
+
+def _is_count(value: Any) -> bool:
+    return type(value) is int and 0 <= value <= NUMBER_MAX
 
 
 def read_response(response: Json) -> bytes:
