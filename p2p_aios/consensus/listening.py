@@ -69,7 +69,9 @@ def regain_if_due(x: Instance) -> None:
         return
     epoch, view = reached
     if epoch < x.epoch:
-        regain(x, (x.epoch, View(1)))
+        # The others may need our vote to leave view 1. An unused key can give it by `resuming`.
+        if x.view > 1 or not x.memory.is_unused:
+            regain(x, (x.epoch, View(1)))
     elif x.certified_view > view and _is_before_last(x):
         regain(x, (x.epoch, x.certified_view))
 

@@ -3,6 +3,7 @@
 `World`'s invariants hold every vote against it that it ever sent.
 """
 
+from dataclasses import replace
 from itertools import combinations
 
 import pytest
@@ -44,6 +45,11 @@ def test_a_late_founder_brings_back_one_that_lost_its_journal(loss, epoch_blocks
         Conditions(faults=faults, epoch_blocks=epoch_blocks, heal_ms=8_000, duration_ms=14_000)
     )
     assert not any(validator.core.is_silent for validator in world.validators)
+
+
+def test_a_late_founder_that_listens_across_an_epochs_end_votes_in_the_next_first_view():
+    faults = late(0, 1_456), Fault(3_095, 3_096, "ruin", (3,))
+    run_world(replace(draw_conditions(7600037), faults=faults, heal_ms=6_000, duration_ms=8_000))
 
 
 @pytest.mark.parametrize("nodes", [2, 3, 4])
