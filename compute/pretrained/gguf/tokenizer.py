@@ -29,8 +29,9 @@ from compute.pretrained.gguf.token_merging import (
     PreTokenizer,
     SentencePieces,
 )
+from compute.pretrained.sealing import BREAK
 from compute.pretrained.template import ChatTemplate, is_text, read_source, read_token_names
-from compute.pretrained.text import BREAK, TextCoder, any_name, check_text, spell_byte_level
+from compute.pretrained.text import TextCoder, any_name, check_text, spell_byte_level
 from p2p_aios.errors import Invalid
 
 TEMPLATE_CHARS_MAX: Final = 1 << 18
