@@ -157,13 +157,15 @@ class TextCoder:
         context: int,
         second_max: int | None = None,
         reads_names: bool = False,
+        side: str = "",
     ) -> EncodedPair:
-        """Two texts as one sequence. Raises Invalid(`text_malformed`)."""
+        """Two texts as one sequence. side: as for `encode_texts`. Raises as that."""
         check_text(first)
         check_text(second)
         with self._turn, _tokenizing():
             self._tokenizer.encode_special_tokens = self._splits_names or not reads_names
-            return join_pair(self._tokenizer, first, second, context, second_max, self._cut_side)
+            side = side or self._cut_side
+            return join_pair(self._tokenizer, first, second, context, second_max, side)
 
     def has_names(self, text: str) -> bool:
         """Whether `reads_names` can change the tokens of this text."""

@@ -81,6 +81,9 @@ def test_the_settings_overrule_the_tokenizer_as_in_transformers(text):
     save_texts(BARE.replace("T]", "4]"), {}, {"max_length": 2}, tokenizer_config=settings)
     peer = pytest.importorskip("transformers").PreTrainedTokenizerFast.from_pretrained(".")
     assert feed(text) == peer(text, padding="max_length", truncation=True)["input_ids"]
+    out = predict(table("a,b", f"{text},cat a a"), columns=("a", "b"))
+    pair = peer(text, "cat a a", padding="max_length", truncation=True)["input_ids"]
+    assert [out[f"ids_{place}"][0] for place in range(4)] == pair
 
 
 def test_siglip_is_padded_to_the_length_of_its_text_tower():

@@ -53,7 +53,7 @@ class TextTokens:
         coder, context, side, padding = self.coder, self.context, self.cut_side, self.padding
         texts = [text.lower() for text in texts] if self.lowers else texts
         if len(texts) == 2:
-            pair = coder.encode_pair(texts[0], texts[1], context, reads_names=True)
+            pair = coder.encode_pair(texts[0], texts[1], context, reads_names=True, side=side)
             tokens, types, is_cut = pair.tokens, pair.types, pair.is_cut
         else:
             (tokens,), cut = coder.encode_texts(texts, context, reads_names=True, side=side)
