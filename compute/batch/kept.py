@@ -33,6 +33,8 @@ class _SeenColumn:
     """Its first type in such a file, also without a value."""
     is_written: bool = False
     """Whether it also has values in a file without types, such as CSV."""
+    has_schema: bool = False
+    """Whether a file with a schema has it. A text of JSON may also stand for a date."""
 
 
 class KeptCells:
@@ -43,7 +45,7 @@ class KeptCells:
         self._seen = {column_key(name): _SeenColumn() for name in names}
         self._file, self._starts = file, list[int]()
 
-    def add(self, part: pa.Table, *, is_written: bool) -> None:
+    def add(self, part: pa.Table, *, is_written: bool, is_json: bool = False) -> None:
         """Store a part as its file has it. Raises Unavailable(`file_unwritable`)."""
         columns = {}
         for name, column in zip(part.column_names, part.columns, strict=True):
@@ -53,6 +55,7 @@ class KeptCells:
             has_values = column.null_count < len(column)
             seen.is_written |= is_written and has_values
             if not is_written:
+                seen.has_schema |= not is_json
                 seen.declared = seen.declared or columns[key].type
                 seen.filled |= {columns[key].type: None} if has_values else {}
         with attempting("file_unwritable", f"keep columns in {gettempdir()} (see TMPDIR)"):
@@ -83,7 +86,8 @@ class KeptCells:
         kinds = [*seen.filled] or [seen.declared]
         if seen.is_written:
             are_texts = seen.filled and all(value_type(kind) in _TEXTS for kind in kinds)
-            return _as_text if are_texts or any(map(find_frequency, kinds)) else None
+            is_text = (are_texts and seen.has_schema) or any(map(find_frequency, kinds))
+            return _as_text if is_text else None
         with suppress(pa.ArrowException):
             convert = partial(_cast, kind := _find_common(kinds))
             pq.write_table(pa.schema([("cells", kind)]).empty_table(), pa.BufferOutputStream())

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 
 from compute.images.formats import ReaderVersion
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import Since
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.tables.options import DEFAULT_OPTIONS, OptionText, OptionTexts, TableOptions
 from p2p_aios.types.batches import PART_ROWS_MAX
 from p2p_aios.types.engines import EngineSpec
@@ -17,6 +17,7 @@ RECORD_SUFFIX: Final = ".job.json"
 _PARTIAL: Final = ".partial"
 
 
+@members_since(6, "THIRD")
 class RequestReader(IntEnum):
     """The rules by which requests or a table become rows. Workers do not know of them."""
 

@@ -224,10 +224,11 @@ class _JoinedShards:
         shard, filled, sound = self._shards.files[number], dict[str, int](), 0
         if path.is_file() and not path.stat().st_size:  # In any format, as Hadoop leaves them.
             return
+        is_json = unpacked_name(path.name).suffix.lower() in _JSON_ENDINGS
         with self._open_shard(number, path, notes) as cells:
             for part in cells.read():
                 if self._kept:
-                    self._kept.add(part, is_written=cells.is_written)
+                    self._kept.add(part, is_written=cells.is_written, is_json=is_json)
                 columns = self._name_cells(part, shard)
                 for name, column in columns.items():
                     filled[name] = filled.get(name, 0) + len(column) - column.null_count
@@ -240,7 +241,6 @@ class _JoinedShards:
             raise faults.malformed(path, "none of its lines is a row of a table")
         self._columns.with_gaps |= {name for name, count in filled.items() if count < sound}
         if filled or sound:
-            is_json = unpacked_name(path.name).suffix.lower() in _JSON_ENDINGS
             self._columns.layouts.setdefault((frozenset(filled), is_json), shard.name)
 
     @contextmanager

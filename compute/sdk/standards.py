@@ -35,6 +35,7 @@ from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN, FairnessReport, make
 from p2p_aios.ledger.fairness.words import LIMITS, describe_objection, number_text
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.fairness import DEVIATION_MAX
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.model import Objective
@@ -78,8 +79,7 @@ def draft_standard(
     nobody has no gap. Raises Invalid: `standard_impassable`, `number_malformed`, and as
     `measure_fairness`, `write_audit_rows` and `check_standard`.
     """
-    loaded = read_noted(rows, reading, on_warning)
-    loaded = replace(loaded, table=plain_types(loaded.table))
+    loaded = _read_plainly(rows, reading, on_warning)
     missing = {*map(value_key, (*MISSING, *reading.missing))}
     decisions = find_ideal(loaded, label, ideal)
     with locating(decisions) as cells:
@@ -125,6 +125,12 @@ def draft_standard(
         f"{table.num_columns} columns: {listed(table.column_names)} (--leave-out)"
     )
     return StandardDraft(spec, blob, report)
+
+
+def _read_plainly(rows: Any, reading: TableOptions, on_warning: OnWarning) -> LoadedTable:
+    """Audit rows are texts, so durations and periods must be as models learn them."""
+    loaded = read_noted(rows, reading, on_warning)
+    return replace(loaded, table=plain_types(loaded.table))
 
 
 def _check_limits(limits: GateLimits, objective: Objective) -> None:

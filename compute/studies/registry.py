@@ -110,7 +110,7 @@ KINDS: Final = [
     ),
     Kind(
         "train-head",
-        newest=4,
+        newest=3,
         merging=2,
         untyped=3,
         variant_of="train",

@@ -35,6 +35,13 @@ assert all((row["pixels"] == row["id"]).all() for row in rows)
 assert [row["id"] for row in shuffled.take_all()] != [*range(6)]
 assert not dataset.context.execution_options.preserve_order
 
+hours = np.arange(120)
+waits = pa.table({"wait": pa.array(3600 * hours, pa.duration("s")), "y": hours > 60})
+finer = waits.cast(pa.schema({"wait": pa.duration("ns"), "y": pa.bool_()}))
+model = jobs.train(waits, label="y", model="linear", local=True)
+typed = jobs.predict(ray.data.from_arrow([waits[:10], finer[110:]]), model=model, local=True)
+assert [row["prediction"] for row in typed.take_all()] == [False] * 10 + [True] * 10
+
 def widen(batch):
     text = "a" if batch["id"][0] else None  # The first block has another type.
     return pa.table({"text": [text], "load": [bytes(4 << 20)]})

@@ -105,7 +105,7 @@ def test_a_fault_of_this_program_is_not_blamed_on_the_sites(folder, monkeypatch)
 
 
 async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
-    kinds, told, columns = tuple(StudyKind("describe", n) for n in (1, 2, 3)), [], ["x"]
+    kinds, told, columns = tuple(StudyKind("describe", n) for n in range(1, 5)), [], ["x"]
     offer = replace(OFFER, kinds=kinds, submitters=(ALICE.address,))
     order, named = order_study("describe", columns=columns), request(ALICE, SITES).sites
     columns.append("for the next study")
@@ -125,6 +125,8 @@ async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
 
         await served.backend.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
         await served.backend.act(*((site, offer) for site in SITES))
+        assert await submit() == kinds[3]
+        await served.backend.act((BOB, replace(offer, kinds=kinds[:3])))
         assert await submit() == kinds[2]
         await served.backend.act((BOB, replace(offer, kinds=kinds[:2])))
         assert await submit() == kinds[1]
@@ -132,7 +134,8 @@ async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
             await submit_study(client, ALICE, order_study("describe", derive="d=as.Date(x)"), named)
         await served.backend.act((BOB, replace(offer, kinds=kinds[:1])))
         assert await submit() == kinds[0]
-    merging, note = (news.text for news in told if news.event == "note")
+    untyped, merging, note = (news.text for news in told if news.event == "note")
+    assert "reads durations and periods as the integers" in untyped
     assert "merges identifiers" in merging
     assert f"needs an upgrade at '{named[0].name}'. This study uses version 1" in note
 

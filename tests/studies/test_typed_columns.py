@@ -9,11 +9,13 @@ import pytest
 from compute.features.document import ColumnType, TypedColumn
 from compute.planning.training_job import plan_training
 from compute.sdk.trainings import FitOptions, open_training
-from compute.studies.registry import find_algorithm
+from compute.studies.registry import KINDS, find_algorithm
 from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
+from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StudyKind
+from tests.ledger.studies.sites import OFFER
 from tests.live.aios_here import AiosHere
 from tests.studies.local import frame_of
 from tests.studies.snapshots import ALL, cells_of, run_on_files, snap
@@ -68,7 +70,7 @@ def test_a_regression_counts_seconds_in_every_unit(tmp_path):
     sites = write_sites(tmp_path)
     result = run_on_files(sites, "regress", formula="cost ~ wait")
     assert frame_of(result, "coefficients").estimate[1] == pytest.approx(7.2 / 3600, rel=1e-3)
-    with pytest.raises(Invalid, match="needs numbers|no numbers"):
+    with pytest.raises(Invalid, match="cells that are no numbers"):
         run_on_files(sites, "regress", 3, formula="cost ~ wait")
 
 
@@ -94,6 +96,22 @@ def test_a_model_is_scored_on_what_it_has_learned(tmp_path, reads_types):
         training.run_here()
     result = run_on_files([first, second if reads_types else first], "score", model=model)
     assert frame_of(result, "metrics").set_index("metric").estimate["auc"] > 0.99
+    assert ("gets their ticks" in str(result.warnings)) != reads_types
     if reads_types:
         with pytest.raises(Invalid, match="version 4 of the features"):
             find_algorithm(StudyKind("score", 3)).make(model)
+
+
+def test_a_score_warns_of_a_zone_that_the_sites_lack(tmp_path):
+    sites, model = write_sites(tmp_path), tmp_path / "model"
+    with open_training(sites[0], model, FitOptions(label="late", model="linear")) as training:
+        training.run_here()
+    assert "zone" not in str(run_on_files(sites, "score", model=model).warnings)
+    ROWS.assign(at=ROWS["at"].dt.tz_localize(None)).to_parquet(local := tmp_path / "local.parquet")
+    result = run_on_files([local, local], "score", model=model)
+    assert "'at' has no time zone, and counts as UTC" in str(result.warnings)
+
+
+def test_a_site_can_offer_every_version_of_every_kind():
+    offer = replace(OFFER, kinds=tuple(version for kind in KINDS for version in kind.versions))
+    assert schema.decode(type(offer), data := schema.encode(offer), len(data)) == offer

@@ -20,7 +20,7 @@ from compute.features.api import (
     read_labels,
     read_typed,
 )
-from compute.features.document import COLUMNS_MAX, FeatureText
+from compute.features.document import COLUMNS_MAX, FeatureText, TypedColumn
 from compute.models.decision import softmax
 from compute.models.metrics import log_odds
 from compute.studies.algorithm import COUNT_BITS
@@ -104,6 +104,16 @@ class ScoreSettingsV3(ScoreSettings):
     @property
     def literal_columns(self) -> tuple[str, ...]:
         return self.literal
+
+
+@dataclass(frozen=True, slots=True)
+class ScoreSettingsV4(ScoreSettingsV3):
+    TAG = ScoreSettings.TAG
+
+    types: Annotated[tuple[TypedColumn, ...], Size(0, 2 * COLUMNS_MAX), Since(6)] = field(
+        default=(), compare=False
+    )
+    """As in the model's features, for warnings."""
 
 
 @dataclass(frozen=True, slots=True)

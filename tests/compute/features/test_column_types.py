@@ -157,7 +157,7 @@ def test_a_zone_that_comes_or_goes_gets_a_note(learned, given, note, aios, capsy
         model.predict(given.astype(str))
 
 
-def test_a_process_without_pandas_reads_periods_and_keeps_columns(folder):
+def test_a_process_without_pandas_reads_periods_and_keeps_columns():
     train(MONTHS, "trees")
     rows = MONTHS[:2].assign(code=["1.10", "-"], wait=pd.to_timedelta([1, 2], unit="h"))
     rows.to_parquet("rows.parquet", index=False)

@@ -146,7 +146,7 @@ def test_a_waiting_edition_of_the_validators_is_not_lost():
 def test_calling_an_upgrade_off_does_not_undo_a_change():
     world = DaoWorld(epoch_blocks=20)
     world.say(AdoptChapter(Edition("learning", 99), 3), 0, 1, 2)
-    world.say(AdoptChapter(Edition("learning", 5), 3), 0, 1, 2)
+    world.say(AdoptChapter(Edition("learning", 6), 3), 0, 1, 2)
     world.enact(SetParameter("work_price", 7))
     world.blocks(60)
     assert (world.read(list_chapters).coming, current(world).work_price) == ((), 7)

@@ -1,7 +1,7 @@
 """External validation: a trained model on the sites' rows. `scoring` has the parts."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from decimal import localcontext
 from functools import partial
@@ -11,7 +11,7 @@ from typing import Any, Final
 from compute.export.api import load_model
 from compute.features.api import choose_positive, inputs_of, split_listing
 from compute.features.cells import tidy, value_key
-from compute.features.document import ClassLabel, image_of
+from compute.features.document import ClassLabel, ColumnType, image_of
 from compute.studies.algorithm import (
     Algorithm,
     Asking,
@@ -27,7 +27,7 @@ from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels
 from compute.studies.kinds.score.options import ScoreOptions
 from compute.studies.options import as_tuple
 from compute.studies.outcomes import known_positive
-from compute.studies.result import ResultTable, StudyResult
+from compute.studies.result import ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows, match_column
 from compute.studies.rules import DisclosureRules, strictest
@@ -48,7 +48,7 @@ from compute.studies.scoring.questions import (
     CountLabelled,
     GroupWish,
     ScoreSettings,
-    ScoreSettingsV3,
+    ScoreSettingsV4,
 )
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from p2p_aios.codec import schema
@@ -80,7 +80,8 @@ def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
         named = choose_positive(features.label, named)
     inputs = {column_key(name): name for name in outline.columns}
     literal = tuple(inputs.get(key, label) for key in sorted(inputs_of(features).codes))
-    settings = ScoreSettingsV3(outline, label, named, groups, bool(image_of(features)), literal)
+    has_images, types = bool(image_of(features)), features.types or ()
+    settings = ScoreSettingsV4(outline, label, named, groups, has_images, literal, types)
     needs(settings)
     return settings, attachment
 
@@ -129,11 +130,29 @@ def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
         if lacking := study.sites_with(own, "absent") if own in study.kinds else study.sites:
             why = f"column {quoted(name)} is not offered at {listed(lacking)}"
             raise Invalid("unknown_column", why)
+    if isinstance(settings, ScoreSettingsV4):
+        study.warnings.extend(_doubt_types(settings, study))
     if not settings.images:
         return _score(settings, study)
     from compute.studies.kinds.score.images import score_images  # Other models need no encoder.
 
     return score_images(settings, study, partial(_score, settings))
+
+
+def _doubt_types(settings: ScoreSettingsV4, study: StudyFacts) -> Iterator[str]:
+    """Warn of the columns that the sites have in another type than the model has learned."""
+    learned = {column_key(column.name): column.type for column in settings.types}
+    for name in settings.model.columns:
+        ours, theirs = learned.get(column_key(name)), study.types.get(column_key(name))
+        if ours == ColumnType.ZONED != theirs:
+            why = "has no time zone, and counts as UTC, but the model has learned times with one"
+        elif theirs == ColumnType.ZONED != ours:
+            why = "has a time zone, and is converted to UTC, but the model's features name none"
+        elif theirs == ColumnType.DURATION != ours:
+            why = "has durations, but the model has learned bare numbers, so it gets their ticks"
+        else:
+            continue
+        yield f"Column {in_quotes(name)} {why}."
 
 
 def _score(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
@@ -285,7 +304,7 @@ def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
 
 ALGORITHM: Final[Algorithm[ScoreSettings]] = Algorithm(
     StudyKind("score", 4),
-    ScoreSettingsV3,
+    ScoreSettingsV4,
     make_request,
     needs,
     conduct,

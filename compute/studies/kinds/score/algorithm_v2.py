@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from compute.studies.kinds.score import algorithm
+from compute.studies.kinds.score import algorithm, algorithm_v3
 from compute.studies.kinds.score.options import ScoreOptions
 from compute.studies.scoring.questions import ScoreSettings
 from p2p_aios.errors import Invalid
@@ -12,7 +12,7 @@ from p2p_aios.types.studies import StudyKind
 
 def make_request(options: ScoreOptions) -> tuple[ScoreSettings, bytes]:
     """Raises Invalid(`study_model_unfit`) for a model that these sites cannot read."""
-    asked, attachment = algorithm.make_request(options)
+    asked, attachment = algorithm_v3.make_request(options)
     if asked.literal_columns:
         raise Invalid("study_model_unfit", "this model needs version 3 of the features")
     settings = ScoreSettings(asked.model, asked.label, asked.positive, asked.groups, asked.images)

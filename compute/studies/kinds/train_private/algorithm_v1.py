@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from compute.studies.kinds.train_private import algorithm
+from compute.studies.kinds.train_private import algorithm_v2
 from p2p_aios.types.studies import StudyKind
 
-ALGORITHM: Final = replace(algorithm.ALGORITHM, kind=StudyKind("train-private", 1))
+ALGORITHM: Final = replace(algorithm_v2.ALGORITHM, kind=StudyKind("train-private", 1))
