@@ -60,7 +60,7 @@ freeze-release commit="HEAD" *same:
     data=tests/releases/data/$name
     [ -z "$(git ls-files "$data")" ] || { echo "$data is frozen already" >&2; exit 1; }
     {{ bin }}/python -m tests.releases.old_program "$name" tests.releases.freezing "$data" {{ same }}
-    for maker in trained studied bought; do
+    for maker in trained studied averaged bought brought; do
         [[ " {{ same }} " != *" $maker "* ]] || continue
         {{ bin }}/python -m tests.releases.old_program "$name" "tests.releases.$maker" "$data"
     done

@@ -49,6 +49,7 @@ from tests.releases.studied.network import (
 
 pytestmark = pytest.mark.slow
 
+WITHOUT_ENGINES = "381bba5"
 EACH_TASK = ("predictions.csv", "vectors.parquet", "scores.csv", "calls.jsonl")
 IN_ONE_PART = "--part-rows 6 --window 1200 --yes"
 TRAIN = f"job run train {PEOPLE} --label grade --hidden 4 --epochs 1"
@@ -88,6 +89,11 @@ def old(release, tmp_path_factory):
     if aios(FOUNDER, f"chapter upgrade --epoch {epoch}"):
         wait_for(lambda: read_epoch() >= epoch)
     wait_for(has_engines)
+    return share_unset(release, tmp_path_factory)
+
+
+def share_unset(release: str, tmp_path_factory):
+    """As `share_release`, while no variable of AIOS is set."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("AIOS_RELEASES", RELEASED_SOURCES)
         return share_release(release, tmp_path_factory)
@@ -117,9 +123,9 @@ def sending(transactions: int):
 
 
 @contextmanager
-def guest(name: str, **variables: str):
+def guest(name: str, variables: dict[str, str], **bases):
     """A further worker, by its address. It says when it stops, so no later job waits for it."""
-    accept_invitation(name, GUEST_BOND)
+    accept_invitation(name, GUEST_BOND, **bases)
     address = read_account(name)["address"]
     with ExitStack() as stack:
         with patch.dict(os.environ, variables):
@@ -140,7 +146,7 @@ def buy_from(address: str, name: str) -> None:
 
 
 def buy_engine_parts(out: str) -> dict:
-    """Buy five parts that only today's workers can decode."""
+    """Buy five parts that the workers of 0.13.1 cannot decode."""
     summary = buyer(f"job run {BATCHES['calls.jsonl']} --part-rows 1 --window 1200 --yes -o {out}")
     record = read_record(out)
     assert (record.spec.engine.task_version, summary["audited_parts"]) == (4, 5)
@@ -259,20 +265,23 @@ def test_the_service_orders_nothing_twice(said):
 
 
 def test_the_invitation_lets_a_worker_join():
-    with guest(INVITATION.stem) as address:
+    with guest(INVITATION.stem, {}) as address:
         buy_from(address, "predictions.csv")
 
 
-def test_a_worker_of_the_release_runs_batches_and_trains_beside_one_of_today(old):
+def test_a_worker_of_the_release_runs_batches_and_trains_beside_one_of_today(release, old):
     aios(FOUNDER, "network invite veteran --role worker -o veteran.invite")
-    with guest("veteran", **variables_of(old)) as address:
+    with guest("veteran", variables_of(old)) as address:
         for name in (*EACH_TASK[:-1], "answers.jsonl"):
             buy_from(address, name)
-        # As if no worker had the wider grammars.
-        choice = "compute.sdk.buying.versions.choose_offered"
-        with patch(choice, lambda task, *_: replace(task, version=3)):
+        if release == WITHOUT_ENGINES:
+            # As if no worker had the wider grammars.
+            choice = "compute.sdk.buying.versions.choose_offered"
+            with patch(choice, lambda task, *_: replace(task, version=3)):
+                buy_from(address, "calls.jsonl")
+            assert address not in buy_engine_parts("beside.jsonl")["workers"]
+        else:
             buy_from(address, "calls.jsonl")
-        assert address not in buy_engine_parts("beside.jsonl")["workers"]
         summary = buyer(f"{TRAIN} {FOR_THE_GUEST_AND_EAST} --yes -o mixed")
     assert set(summary["workers"]) == {address, read_account("east")["address"]}
     assert summary["state"] == buyer(f"{TRAIN} --local -o alone")["state"]

@@ -4,7 +4,8 @@
 
 It prints what it has found as JSON. It must not use anything that the release did not have, except
 in `use_second_schema` and with `version=2`: these are written against release 0.12.0. The same
-holds for `use_fourth_schema` and `version=4`, and release 0.13.1.
+holds for `use_fourth_schema` and `version=4` with release 0.13.1, and for `use_fifth_schema`
+and `version=5` with release 0.14.0.
 """
 
 import io
@@ -150,7 +151,7 @@ class User:
         """Order a training that finds no workers, and cancel it. Then do the same as JSON."""
         return trio.run(self._use_fourth_schema, token)
 
-    async def _use_fourth_schema(self, token):
+    async def _use_fourth_schema(self, token, recipe=b"a"):
         from p2p_aios.sdk.earnings import read_totals
         from p2p_aios.sdk.node_jobs import cancel_node_job
         from p2p_aios.types.compute import CancelJob
@@ -158,7 +159,7 @@ class User:
         from p2p_aios.types.trainings import SubmitTraining, TrainingWork, training_id
 
         async with Client(self.url, token, checked=self.genesis) as client:
-            work = TrainingWork(await client.put_blob(b"a"), (await client.put_blob(b"b"),), 2)
+            work = TrainingWork(await client.put_blob(recipe), (await client.put_blob(b"b"),), 2)
             id = training_id(self.alice.address, work)
             for action in (SubmitTraining(work, 10**7, 20), CancelJob(id)):
                 await client.send_and_wait(self.alice, action, timeout_s=WAIT_S_MAX)
@@ -169,6 +170,20 @@ class User:
             assert (ended.state.is_open, ended.cost) == (False, 0), ended
             assert (await read_totals(client)).workers == ()
         return {"training": id.hex()}
+
+    def use_fifth_schema(self, token):
+        """As `use_fourth_schema`. Then find the job again."""
+        made = trio.run(self._use_fourth_schema, token, b"of schema 5")
+        trio.run(self._find_jobs, token)
+        return made
+
+    async def _find_jobs(self, token):
+        from p2p_aios.sdk.node_jobs import list_node_jobs, locate_node_job
+
+        async with Client(self.url, token, checked=self.genesis) as client:
+            newest = (await list_node_jobs(client)).jobs[0]
+            assert await locate_node_job(client, newest.id) is not None
+            assert "/p2p/" in await client.transit.node()
 
     def read(self, height, payment, task=NOTHING, job=NOTHING, version=1, **made):
         """Answers about the chain at one height. Those with proofs must be the same."""

@@ -35,6 +35,14 @@ def pay_and_read(program, where, **named):
     return answers
 
 
+def test_the_client_of_4f8ecd7_finds_its_jobs_and_their_progress(where, contract, tmp_path_factory):
+    program, layout = share_release("4f8ecd7", tmp_path_factory), layout_at(where[0])
+    made = program.ask("use_fifth_schema", *where, token=read_token(layout, read_plan(layout)))
+    answers = pay_and_read(program, where, version=5, **made, **contract)
+    assert (answers["training.get"]["code"], answers["training.list"]) == ("job_cancelled", [])
+    assert "training.progress" in answers.keys() - refusals(answers).keys()
+
+
 def test_the_client_of_381bba5_orders_and_cancels_trainings(where, contract, tmp_path_factory):
     program, layout = share_release("381bba5", tmp_path_factory), layout_at(where[0])
     made = program.ask("use_fourth_schema", *where, token=read_token(layout, read_plan(layout)))

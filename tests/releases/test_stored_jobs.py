@@ -25,7 +25,7 @@ def said(request, tmp_path_factory):
 
 
 def test_the_archives_are_there():
-    assert "381bba5" in RELEASES
+    assert {"381bba5", "4f8ecd7"} <= set(RELEASES)
 
 
 @pytest.mark.usefixtures("said")

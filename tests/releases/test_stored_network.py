@@ -54,7 +54,7 @@ def nearly(result):
 
 
 def test_the_archives_are_there():
-    assert {"4e71361", "381bba5"} <= set(network.RELEASES)
+    assert {"4e71361", "381bba5", "4f8ecd7"} <= set(network.RELEASES)
 
 
 def test_rules_requests_and_logs_are_listed_as_they_were(said):

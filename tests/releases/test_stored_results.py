@@ -8,7 +8,7 @@ import pytest
 
 from compute.verify.audits import verify_audit
 from compute.verify.rounds import verify_settled_round
-from p2p_aios.ledger.agents.records import DISPUTES
+from p2p_aios.ledger.agents.records import DISPUTES, require_agent
 from p2p_aios.ledger.learning.queries import get_round, get_task
 from p2p_aios.types.answers import DisputeEnded, DisputeStatus
 from p2p_aios.types.learning import Reason
@@ -16,6 +16,7 @@ from p2p_aios.types.learning_events import RoundSettled
 from p2p_aios.types.standards import AuditEnded
 from tests.releases.freezing.agents import find_answer
 from tests.releases.freezing.answers import add_up_fees, answer, read_events
+from tests.releases.freezing.engines import find_brought_answer
 from tests.releases.freezing.frozen import LATER_RELEASES, thaw
 from tests.releases.packing import missing
 
@@ -68,10 +69,21 @@ async def test_every_audit_gives_its_finding_again(frozen):
 
 async def test_an_honest_answer_would_not_cost_its_bond(frozen):
     async with frozen.scripted() as stage:
-        ended = read_events(stage, DisputeEnded)
-        (id,) = (one.dispute for one in ended if one.status is DisputeStatus.DISMISSED)
-        dispute = stage.state.require(DISPUTES, id)
+        (dispute,) = (one for one in list_dismissed(stage) if one.model is not None)
         assert find_answer(stage, dispute.model).output == dispute.output
+
+
+@pytest.mark.parametrize("frozen", ["4f8ecd7"], indirect=True)
+async def test_an_honest_answer_of_a_brought_model_would_not_cost_its_bond(frozen):
+    async with frozen.scripted() as stage:
+        (dispute,) = (one for one in list_dismissed(stage) if one.brought and not one.is_trial)
+        model = require_agent(stage.state, dispute.agent).spec.brought
+        assert find_brought_answer(stage, model).output == dispute.output
+
+
+def list_dismissed(stage):
+    ended = (stage.state.require(DISPUTES, one.dispute) for one in read_events(stage, DisputeEnded))
+    return [dispute for dispute in ended if dispute.status is DisputeStatus.DISMISSED]
 
 
 async def test_every_query_gives_its_answers_to_a_client_of_the_release(frozen):

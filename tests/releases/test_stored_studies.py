@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from compute.sdk.agents import parse_receipt
 from compute.studies.folder import read_study
 from compute.verify.study import verify_study
 from p2p_aios import study
@@ -31,6 +32,9 @@ FOLDERS = {
     "4e71361": (*STUDIES, "adapted", "batches"),
     "381bba5": (*STUDIES, *STATISTICS, "adapted", "fitted", "tuned", "batches"),
 }
+FOLDERS["4f8ecd7"] = (*FOLDERS["381bba5"], "typed", "warned")
+ARITHMETIC = {"381bba5": 2, "4f8ecd7": 3}
+"""The newest version of the exact pass that a release's callers know."""
 SENTENCES = ("checked", "unchecked", "figures", "warnings")
 """Fields for people, whose words may change."""
 
@@ -52,6 +56,15 @@ def test_there_is_a_folder_of_each_kind_in_its_newest_version(release, said):
     kinds = (read_study(Path("models", name)).agreement.spec.kind for name in STUDIES)
     assert {kind.name: str(kind.version) for kind in kinds} == newest
     assert said["commands"].keys() == set(FOLDERS[release])
+
+
+@pytest.mark.parametrize("release", ["4f8ecd7"], indirect=True)
+def test_the_formats_that_began_with_the_release_are_there(said):
+    files = {"typed/features.json": 3, "typed/model.json": 4, "warned/model.json": 5}
+    for file, version in files.items():
+        assert json.loads(Path("models", file).read_text())["version"] == version
+    claims = {kind: parse_receipt(it["body"]).claim for kind, it in said["answers"].items()}
+    assert (claims["schema"].rules, claims["GGUF q4"].arithmetic) == (4, 3)
 
 
 def test_the_archives_are_there():
@@ -111,12 +124,12 @@ def test_each_answer_is_calculated_again(said):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["381bba5"], indirect=True)
-def test_a_hub_with_the_file_of_tools_answers_as_that_of_the_release(said):
-    new = re.compile("schema|tools|steps|ranking|classifier|chat: ")
+@pytest.mark.parametrize("release", ARITHMETIC, indirect=True)
+def test_a_hub_with_the_file_of_tools_answers_as_that_of_the_release(release, said):
+    new = re.compile("schema|tools|steps|ranking|classifier|chat: |GGUF")
     answers = {kind: answer for kind, answer in said["answers"].items() if new.search(kind)}
     assert answers["steps"]["body"]["receipt"]["steps"][0]["answer"]
-    with serving({answer["model"] for answer in answers.values()}) as client:
+    with serving({answer["model"] for answer in answers.values()}, ARITHMETIC[release]) as client:
         for kind, then in answers.items():
             now = call(client, then["path"], then["request"])["body"]
             assert missing(lasting(then["body"]), lasting(now)) == [], kind

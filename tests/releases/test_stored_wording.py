@@ -19,7 +19,7 @@ from tests.sources import python_files
 
 pytestmark = pytest.mark.xdist_group("stored wording")
 
-RELEASES = {"0.13.0": "4e71361", "0.13.1": "381bba5"}
+RELEASES = {"0.13.0": "4e71361", "0.13.1": "381bba5", "0.14.0": "4f8ecd7"}
 PAGES = (
     *("reports/*.py", "*report*.py", "folder.py", "model_folder.py", "cohort.py"),
     "differences.py",

@@ -66,8 +66,10 @@ async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp
     assert [told["verified"] for told in checked] == [True] * ROUNDS, "the release agrees"
 
 
-@pytest.mark.parametrize("release", releases_with("training"))
-@pytest.mark.parametrize("is_upgraded", [False, True])
+@pytest.mark.parametrize(
+    ("release", "is_upgraded"),
+    [*((release, False) for release in releases_with("training")), ("381bba5", True)],
+)
 async def test_the_training_passes_with_the_seal_of_the_release(release, is_upgraded, tmp_path):
     frozen = thaw(tmp_path, release)
     async with frozen.scripted() as stage:

@@ -46,6 +46,7 @@ from tests.releases.bought.service import (
 )
 from tests.releases.bought.stored import ARCHIVE, INVITATION, NODE_CONFIG, move_files
 from tests.releases.packing import pack
+from tests.releases.studied import founding
 from tests.releases.studied.network import (
     FOUNDER,
     RESEARCHER,
@@ -66,20 +67,22 @@ def freeze_jobs(target: Path) -> None:
     with tempfile.TemporaryDirectory() as temporary, working_in(Path(temporary)):
         write_inputs()
         write_bases()
-        said = {"rpc": _found()}
+        said = {"rpc": found_network()}
         with running_node():
             said |= _buy()
         said["uses"] = {name: _use_model(name) for name in (*TRAININGS, "search")}
-        SAID.write_text(json.dumps(said | {"stopped_ns": time.time_ns()}))
-        for member in (RESEARCHER, WALLET, *BONDS):
-            Path(f"{member}.invite").unlink()
-        for spare in Path().glob("*/state/log.spare"):  # random bytes, which a worker makes anew
-            spare.unlink()
-        move_files(Path.cwd(), ELSEWHERE)
-        pack(Path.cwd(), target / ARCHIVE)
+        pack_network(said, target / ARCHIVE)
 
 
-def _found() -> str:
+def pack_network(said: dict, archive: Path) -> None:
+    SAID.write_text(json.dumps(said | {"stopped_ns": time.time_ns()}))
+    for member in (RESEARCHER, WALLET, *BONDS):
+        Path(f"{member}.invite").unlink()
+    move_files(Path.cwd(), ELSEWHERE)
+    pack(Path.cwd(), archive)
+
+
+def found_network() -> str:
     """Found it without TLS, because a certificate expires. Returns where the node listens."""
     rpc, peers = (f"127.0.0.1:{port}" for port in choose_ports(2))
     aios(
@@ -88,7 +91,7 @@ def _found() -> str:
         f"--announce {peers} --listen /ip4/127.0.0.1/tcp/0 --rpc-listen {rpc} "
         f"--rpc-url http://{rpc} {' '.join(f'--allow-base {base}' for base in list_bases())}",
     )
-    aios(FOUNDER, "network join node")
+    founding.join_network()
     with running_node():
         for member in (RESEARCHER, WALLET):
             aios(FOUNDER, f"network invite {member} --role researcher -o {member}.invite")
@@ -103,7 +106,6 @@ def _found() -> str:
         "models": list_bases(),
         "api_keys": keys,
     }
-    config["rpc"]["niceness"] = 0  # Or else a busy machine starves the job service.
     NODE_CONFIG.write_text(tomlkit.dumps(config))
     return rpc
 
@@ -112,16 +114,17 @@ def _buy() -> dict:
     """Buy everything twice, and leave the second of each open. Returns what was said."""
     for worker, bond in BONDS.items():
         accept_invitation(worker, bond)
+    twins = [f"job run {BATCHES[name]} {IN_THREE_PARTS} -o open/{name}" for name in BATCHES]
     with working("east") as east, working("west") as west:
         trainings = {name: _buy_training(name) for name in TRAININGS}
         search = buyer(f"{SEARCH} -o done/search")
         batches = {name: _buy_batch(name) for name in BATCHES}
         jobs, api = _buy_json_jobs(), _buy_api_batches()
-        for name in BATCHES:
-            _interrupt_batch(name, before_part=1)
+        for line in twins:
+            interrupt_batch(line, before_part=1)
         _interrupt_trainings(trainings, east, west)
-    for name in BATCHES:
-        _interrupt_batch(name, before_part=2)
+    for line in twins:
+        interrupt_batch(line, before_part=2)
     with running(RESEARCHER, f"{SEARCH} --attempt 1 -o open/search"):
         wait_for(lambda: len(call("training.list")) == len(TRAININGS) + 2)
     for name, job in jobs.items():
@@ -205,7 +208,7 @@ def _buy_api_batches() -> dict:
     return batches
 
 
-def _interrupt_batch(name: str, before_part: int) -> None:
+def interrupt_batch(line: str, before_part: int) -> None:
     """Press Ctrl-C when the part with this index is due. Part 1 is due when part 0 is fetched."""
     order = batch_orders.PartOrders._order
 
@@ -218,7 +221,7 @@ def _interrupt_batch(name: str, before_part: int) -> None:
         patch.object(batch_orders, "OPEN_MAX", before_part),
         patch.object(batch_orders.PartOrders, "_order", order_or_stop),
     ):
-        assert not succeeds(RESEARCHER, f"job run {BATCHES[name]} {IN_THREE_PARTS} -o open/{name}")
+        assert not succeeds(RESEARCHER, line)
 
 
 def _interrupt_trainings(trainings: dict, east: subprocess.Popen, west: subprocess.Popen) -> None:

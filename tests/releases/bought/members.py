@@ -47,10 +47,10 @@ def train(name: str, out: str, part_ms: int, attempt: int, on_progress=lambda _:
         return trio.run(buy, training)
 
 
-def accept_invitation(worker: str, bond: int) -> None:
+def accept_invitation(worker: str, bond: int, **bases) -> None:
     """Use the invitation with this name, and write a `site.json` that needs no Ray.
 
-    The command ends where it would start Ray.
+    The command ends where it would start Ray. bases: further settings of the models that it takes.
     """
     with patch("p2p_aios.cli.worker.joining._run"), patch.dict(os.environ):
         assert succeeds(worker, f"worker join --invite {worker}.invite --allow-batch tables")
@@ -58,7 +58,7 @@ def accept_invitation(worker: str, bond: int) -> None:
         "format": 1,
         "folder": "state",
         "nodes": [f"http://{read_rpc()['listen']}"],
-        "batches": {"bases": {"names": list_bases()}},
+        "batches": {"bases": {"names": list_bases(), **bases}},
         "kinds": ["batch"],  # Standing work would make it silent while it is down.
         "capacity": CAPACITY,
         "bond": str(bond * AIOS),

@@ -39,16 +39,21 @@ from tests.releases.trained.stored import DATA, ELSEWHERE, replace_path
 ARCHIVE, INVITATION, NODE_CONFIG = "bought.tar.xz", Path("box.invite"), Path("node/node.toml")
 RELEASES = sorted(archive.parent.name for archive in DATA.glob(f"*/{ARCHIVE}"))
 SETTINGS = (str(NODE_CONFIG), "*/config.toml", "*/site.json", "*/members/*/nodes.json")
+NAMING = (
+    *(str(SAID), "**/*.job.json", "**/base.txt", "**/adapter_config.json"),
+    "*/registered-agents/*",
+)
+"""Further files that name the folder."""
 
 
 @contextmanager
-def unpacked(release: str, folder: Path) -> Iterator[dict]:
+def unpacked(release: str, folder: Path, archive: str = ARCHIVE) -> Iterator[dict]:
     """Make its files the working folder, with a free port. Gives what the release has said.
 
     Invitations, results, files and open batches of the API expire. So for new processes, no time
     has passed since.
     """
-    extract(DATA / release / ARCHIVE, folder)
+    extract(DATA / release / archive, folder)
     with working_in(folder) as patch:
         move_files(ELSEWHERE, Path.cwd())
         said = json.loads(SAID.read_text())
@@ -62,17 +67,12 @@ def unpacked(release: str, folder: Path) -> Iterator[dict]:
 
 def move_files(old: Path, new: Path) -> None:
     """Replace the folder in all files that name it, without the help of the program."""
-    for pattern in (*SETTINGS, str(SAID), "**/*.job.json", "**/base.txt", "**/adapter_config.json"):
+    for pattern in (*SETTINGS, *NAMING):
         for file in Path().glob(pattern):
             replace_path(file, old, new)
-    with closing(sqlite3.connect("node/data/jobs/jobs.sqlite", isolation_level=None)) as book:
-        for id, entry in book.execute("SELECT id, entry FROM job").fetchall():
-            fields = [
-                field.replace(str(old), str(new)) if isinstance(field, str) else field
-                for field in cbor2.loads(entry)
-            ]
-            book.execute("UPDATE job SET entry = ? WHERE id = ?", (cbor2.dumps(fields), id))
-        book.execute("VACUUM")
+    _move_records(Path("node/data/jobs/jobs.sqlite"), "job", "entry", "true", old, new)
+    for journal in Path().rglob("*.parts"):
+        _move_records(journal, "fact", "value", "key = 'record'", old, new)
 
 
 def read_output(file: str):
@@ -81,6 +81,22 @@ def read_output(file: str):
     if file.endswith(".parquet"):
         return pyarrow.parquet.read_table(file)
     return re.sub(rb', "schema_narrowed": "[^"]*"', b"", Path(file).read_bytes())
+
+
+def _move_records(file: Path, table: str, column: str, where: str, old: Path, new: Path) -> None:
+    """In a column of CBOR."""
+
+    def move(value):
+        if isinstance(value, list):
+            return [move(part) for part in value]
+        return value.replace(str(old), str(new)) if isinstance(value, str) else value
+
+    with closing(sqlite3.connect(file, isolation_level=None)) as database:
+        records = database.execute(f"SELECT rowid, {column} FROM {table} WHERE {where}")
+        for row, record in records.fetchall():
+            moved = cbor2.dumps(move(cbor2.loads(record)))
+            database.execute(f"UPDATE {table} SET {column} = ? WHERE rowid = ?", (moved, row))
+        database.execute("VACUUM")
 
 
 def _move_node(old: str, new: str) -> None:

@@ -73,11 +73,20 @@ async def _order(stage: Stage, model: int, part: int, arithmetic: int = 1) -> by
 
 
 async def _deliver_and_audit(stage: Stage, id: bytes, worker, finding: PartFinding) -> None:
+    await report_part(stage, await deliver_part(stage, id, worker), finding)
+
+
+async def deliver_part(stage: Stage, id: bytes, worker) -> bytes:
+    """Returns its id."""
     await stage.until(lambda: read_job(stage.reader, id).worker == worker.address)
     job = read_job(stage.reader, id)
     order, terms = job.order, Terms(stage.chain.chain_id, 0, 0, 0)
     request = RunJob(job.worker, terms, id, job.nonce, order.kind, order.inputs, order.arguments)
     await stage.do((worker, SubmitReceipt(make_receipt(request, stage.blobs.put(id), ROWS))))
+    return id
+
+
+async def report_part(stage: Stage, id: bytes, finding: PartFinding) -> None:
     await stage.until(lambda: (audit := stage.state.get(AUDITS, id)) and not audit.is_decided)
     audit = stage.state.require(AUDITS, id)
     for member in stage.committee(audit.panel):

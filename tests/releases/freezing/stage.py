@@ -40,7 +40,7 @@ NAMES = (
     *(f"member {number}" for number in range(8)),
     *(f"clinic {number}" for number in range(3)),
     *(f"fitter {number}" for number in range(4)),
-    "stranger",
+    *("confidant", "stranger"),
 )
 """The first five are validators. Only `keeper` stays to the end: the frozen node is its node."""
 AMPLE_FEE = AIOS // 4

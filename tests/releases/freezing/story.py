@@ -17,6 +17,7 @@ from tests.releases.freezing import (
     contracts,
     dao,
     endings,
+    engines,
     guests,
     jobs,
     learning,
@@ -116,5 +117,6 @@ async def _use_models(stage: ScriptedStage, dataset: bytes) -> None:
     await studies.run_studies(stage, first)
     await parts.audit_parts(stage, first)
     await parts.interrupt_parts(stage, first)
+    await engines.use_engines(stage)
     await trainings.buy_trainings(stage, first, dataset)
     await models.retire_members(stage)

@@ -11,6 +11,7 @@ from unittest.mock import patch
 import httpx
 
 from tests.compute.batch.local_runs import ACTING, TOOL
+from tests.compute.pretrained import gguf_models
 from tests.compute.pretrained.headed import write_classifier, write_reranker
 from tests.compute.pretrained.tiny import MPNET, QWEN2, QWEN3, ROBERTA, change, write_pretrained
 from tests.compute.pretrained.tuning import chat
@@ -25,6 +26,9 @@ EAGER = ("eager", "acting", "shopping")
 PRETRAINED = ("encoder", "decoder", *EAGER, "classifier", "reranker", *VARIANTS)
 AGENTS = {name: f"models/{name}" for name in TRAINED}
 AGENTS |= {name: f"bases/{name}" for name in PRETRAINED}
+AGENTS |= {name: f"bases/{name}.gguf" for name in ("q8", "q4")}
+AGENTS |= {name: f"own/{name}.onnx" for name in ("forest", "svm")}
+AGENTS |= {name: f"own/{name}" for name in ("moods", "padded", "colours")}
 TOOLS = """\
 [acting]
 steps = 1
@@ -54,16 +58,18 @@ def write_agents() -> None:
             change(write_eager_model(Path(AGENTS[name])) / "config.json", **own)
     write_classifier(Path(AGENTS["classifier"]), intermediate_size=18)
     write_reranker(Path(AGENTS["reranker"]), intermediate_size=18)
+    gguf_models.write_gguf(Path(AGENTS["q8"]), gguf_models.LLAMA | own)
+    gguf_models.write_gguf(Path(AGENTS["q4"]), gguf_models.QWEN3 | own, "Q4_0")
 
 
 @contextmanager
-def serving(folders: Iterable[str]) -> Iterator[httpx.Client]:
-    """A hub with the file of tools, and a caller that knows version 2 of the exact pass."""
+def serving(folders: Iterable[str], arithmetic: int) -> Iterator[httpx.Client]:
+    """A hub with the file of tools, and a caller that knows this version of the exact pass."""
     with (
         running(f"agent serve {' '.join(folders)} --tools tools.toml --listen 127.0.0.1:0") as hub,
         httpx.Client(base_url=hub["url"], trust_env=False, timeout=ANSWER_S_MAX) as client,
     ):
-        client.headers["aios-arithmetic"] = "2"
+        client.headers["aios-arithmetic"] = str(arithmetic)
         yield client
 
 
@@ -71,7 +77,7 @@ def record_answers() -> dict:
     """By the kind of receipt: the folder of its model, the request, and the whole answer."""
     answers = {}
     Path("tools.toml").write_text(TOOLS + SHOP)
-    with serving(AGENTS.values()) as client:
+    with serving(AGENTS.values(), arithmetic=3) as client:
 
         def ask(kind: str, agent: str, path: str, request: dict | None) -> None:
             response = call(client, path, request)
@@ -110,6 +116,12 @@ def _native() -> Iterator[tuple[str, str, str, dict]]:
         ("cut embedding", "encoder", "embed", {"text": "abba " * 200, "truncate": True}),
         ("pretrained chat", "decoder", "chat", short),
         ("log probabilities", "decoder", "chat", short | {"logprobs": 2}),
+        *((f"GGUF {name}", name, "chat", short | {"logprobs": 2}) for name in ("q8", "q4")),
+        ("GGUF schema", "q8", "chat", long | {"schema": FUNCTION["parameters"]}),
+        ("ONNX gap", "forest", "decide", {"age": 39, "income": None, "town": "Oslo", "ward": None}),
+        ("ONNX margins", "svm", "decide", {"age": 39, "income": 61.5}),
+        *((f"ONNX {name}", name, "decide", {"text": "good bad"}) for name in ("moods", "padded")),
+        ("ONNX image", "colours", "decide", {"image": image}),
         ("complete", "decoder", "complete", {"prompt": [97, 98], "max_tokens": 3}),
     ):
         yield kind, agent, f"/agents/{agent}", {"skill": skill, "arguments": arguments}
@@ -130,6 +142,7 @@ def _openai() -> Iterator[tuple[str, str, str, dict]]:
         ("stop", "decoder", "completions", stopped),
         ("chat with stop", "decoder", "chat/completions", {"messages": chat("a"), "stop": "."}),
         ("completion", "decoder", "completions", scored),
+        ("GGUF chat", "q4", "chat/completions", {"messages": chat("a"), "max_tokens": 4}),
         ("several prompts", "decoder", "completions", {"prompt": ["a", "b"], "max_tokens": 2}),
         ("short receipts", "encoder", "embeddings", {"input": ["a", "ö"], "receipts": "short"}),
     ):

@@ -6,6 +6,8 @@ import time
 from pathlib import Path
 from unittest.mock import patch
 
+import tomlkit
+
 from compute.contributor.config_file import write_site_config
 from testnet.folder.ports import choose_ports
 from tests.releases.packing import pack
@@ -24,6 +26,7 @@ from tests.releases.studied.network import (
     approve,
     collect,
     find_request,
+    read_progress,
     running,
     running_sites,
     submit,
@@ -40,29 +43,29 @@ OTHER_RULE = f"worker allow --submitter {RESEARCHER} --kind train --table main -
 
 
 def freeze_network(target: Path) -> None:
-    with tempfile.TemporaryDirectory() as temporary:
-        folder = Path(temporary).resolve()
-        with network.working_in(folder):
-            make_network()
-        pack(folder, target / network.ARCHIVE)
+    with tempfile.TemporaryDirectory() as temporary, network.working_in(Path(temporary).resolve()):
+        pack_network(_make_network(), target / network.ARCHIVE)
 
 
-def make_network() -> None:
-    _write_inputs()
-    rpc = _found()
+def pack_network(said: dict, archive: Path) -> None:
+    network.SAID.write_text(json.dumps(said | {"stopped_ns": time.time_ns()}))
+    network.replace_paths(Path.cwd(), ELSEWHERE)
+    pack(Path.cwd(), archive)
+
+
+def _make_network() -> dict:
+    rpc = found_network()
     with network.running_node():
-        _invite()
+        invite_members()
         _write_site_file()
         with running_sites(*SITES):
             studies, results = _decide_studies()
             studies["open"] = submit(QUESTIONS["open"])
             approve(WEST, studies["open"])
-            wait_for(lambda: _progress(studies["open"]) == ("joining", 0, 2))
+            wait_for(lambda: read_progress(studies["open"]) == ("joining", 0, 2))
         _leave_work_open(studies["open"])
         printed = network.read_sites()
-    said = {"rpc": rpc, "studies": studies, "results": results, "printed": printed}
-    network.SAID.write_text(json.dumps(said | {"stopped_ns": time.time_ns()}))
-    network.replace_paths(Path.cwd(), ELSEWHERE)
+    return {"rpc": rpc, "studies": studies, "results": results, "printed": printed}
 
 
 def _write_inputs() -> None:
@@ -71,17 +74,26 @@ def _write_inputs() -> None:
         write_csv(Path(site, "people.csv"), people(120, seed))
 
 
-def _found() -> str:
+def found_network() -> str:
     """Without TLS, because a certificate expires. Returns where the node listens."""
+    _write_inputs()
     rpc, peers = (f"127.0.0.1:{port}" for port in choose_ports(2))
     terms = f"--name clinics --private --founder {FOUNDER} --preset fast --announce {peers}"
     places = f"--listen /ip4/127.0.0.1/tcp/0 --rpc-listen {rpc} --rpc-url http://{rpc}"
     aios(FOUNDER, f"network found node {terms} {places}")
-    aios(FOUNDER, "network join node")
+    join_network()
     return rpc
 
 
-def _invite() -> None:
+def join_network() -> None:
+    """As the founder."""
+    aios(FOUNDER, "network join node")
+    config = tomlkit.parse((file := Path("node/node.toml")).read_text())
+    config["rpc"]["niceness"] = 0  # Or else a busy machine starves its clients.
+    file.write_text(tomlkit.dumps(config))
+
+
+def invite_members() -> None:
     roles = dict.fromkeys(SITES, "site") | {RESEARCHER: "researcher", "ministry": "auditor"}
     for member, role in roles.items():
         aios(FOUNDER, f"network invite {member} --role {role} -o {member}.invite")
@@ -122,14 +134,8 @@ def _leave_work_open(study: str) -> None:
     with running_sites(EAST, SOUTH):
         approve(EAST, study)
         approve(SOUTH, study)
-        wait_for(lambda: _progress(study) == ("running", 0, 1))
+        wait_for(lambda: read_progress(study) == ("running", 0, 1))
     with running_sites(WEST):
-        wait_for(lambda: _progress(study) == ("running", 1, 2))
+        wait_for(lambda: read_progress(study) == ("running", 1, 2))
     with running_sites(EAST, SOUTH):
-        wait_for(lambda: _progress(study) == ("running", OPEN_STEP, 1))
-
-
-def _progress(study: str) -> tuple[str, int, int]:
-    """Its status, its step, and for how many sites it waits."""
-    shown = aios(RESEARCHER, f"study show {study}")
-    return shown["record"]["status"], shown["record"]["step"], len(shown["awaited"])
+        wait_for(lambda: read_progress(study) == ("running", OPEN_STEP, 1))

@@ -23,9 +23,10 @@ import shlex
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, chdir, contextmanager
+from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -33,6 +34,7 @@ from p2p_aios.sdk.invitation import encode_invitation, read_invitation
 from p2p_aios.system.children import python_command
 from testnet.folder.ports import choose_ports
 from tests.live.aios_here import AiosHere
+from tests.releases.old_program import Program
 from tests.releases.packing import extract
 from tests.releases.trained.stored import DATA, ELSEWHERE, replace_path
 
@@ -63,12 +65,12 @@ time.time = lambda: time.time_ns() / 1e9
 
 
 @contextmanager
-def unpacked(release: str, folder: Path) -> Iterator[dict]:
+def unpacked(release: str, folder: Path, archive: str = ARCHIVE) -> Iterator[dict]:
     """What the release has said. Meanwhile, its files are in the working folder, with a free port.
 
     An invitation lasts 90 days at most. So for new processes, no time has passed since.
     """
-    extract(DATA / release / ARCHIVE, folder)
+    extract(DATA / release / archive, folder)
     with working_in(folder) as patch:
         said = json.loads(SAID.read_text())
         _move_node(said["rpc"], f"127.0.0.1:{choose_ports(1)[0]}")
@@ -87,6 +89,12 @@ def working_in(folder: Path) -> Iterator[pytest.MonkeyPatch]:
         for name in [name for name in os.environ if name.startswith("AIOS_")]:
             patch.delenv(name)
         yield patch
+
+
+def starting(program: Program) -> AbstractContextManager:
+    """Meanwhile, new processes run this program, with the clock of the unpacked network."""
+    folders = os.path.abspath("clock"), program.variables["PYTHONPATH"]
+    return mock.patch.dict(os.environ, PYTHONPATH=os.pathsep.join(folders))
 
 
 def replace_paths(old: Path, new: Path) -> None:
@@ -170,6 +178,12 @@ def collect(study: str, folder: str) -> dict:
     wait_for(lambda: has_ended(study))
     saved = aios(RESEARCHER, f"study follow {study} -o {folder}")
     return {"tables": saved["tables"], "facts": saved["facts"]}
+
+
+def read_progress(study: str) -> tuple[str, int, int]:
+    """Its status, its step, and for how many sites it waits."""
+    shown = aios(RESEARCHER, f"study show {study}")
+    return shown["record"]["status"], shown["record"]["step"], len(shown["awaited"])
 
 
 def has_ended(study: str) -> bool:

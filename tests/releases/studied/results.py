@@ -6,6 +6,7 @@ keys/         the keys of the studies whose folders have their steps
 tables/       the rows of the sites, and further ones
 farms/        the images of the sites
 bases/        tiny pretrained models
+own/          from 0.14.0 on: ONNX models
 batches/      outputs of `aios job run --local`, with their records
 tools.toml    from 0.13.1 on: what the agent `acting` of the hub may use
 home/         $AIOS_HOME: the key of the hub

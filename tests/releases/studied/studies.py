@@ -8,6 +8,7 @@ from pathlib import Path
 from tests.compute.flower.apps import PYTHON, write_app
 from tests.compute.pretrained.tiny import BERT, DINOV2, LLAMA, write_image_model, write_pretrained
 from tests.compute.pretrained.tuning import texts
+from tests.releases.brought.models import write_models
 from tests.releases.packing import pack
 from tests.releases.studied.answers import record_answers, write_agents
 from tests.releases.studied.results import (
@@ -19,7 +20,7 @@ from tests.releases.studied.results import (
     working_with_bases,
 )
 from tests.releases.trained.stored import ELSEWHERE, replace_path
-from tests.releases.trained.tables import people, write_csv
+from tests.releases.trained.tables import people, write_csv, write_typed
 from tests.releases.trained.training import TUNING, sites
 from tests.releases.trained.user import aios, aios_apart
 from tests.releases.trained.uses import PREDICTIONS, run_command
@@ -60,16 +61,20 @@ WITH_STEPS = (
     "linear",
 )
 """Masked sums cannot be compressed. `tests/vectors/studies` has the steps of the other kinds."""
-TEXTS = "tables/texts-0.csv"
+TEXTS, TYPED = "tables/texts-0.csv", "tables/typed-0.parquet"
 TRAININGS = {
     "adapted": "model adapt models/trees tables/people-1.csv",
     "fitted": f"job run train {FURTHER} --local --label approved --model linear --ignore note "
     "--ignore grade --ignore credit",
     "tuned": f"testnet train {sites('texts-{}.csv', 2)} --label intent --base {ENCODER} {TUNING} "
     "--name tuned --rounds 2 --patience 0 --with-rounds",
+    "typed": f"job run train {TYPED} --local --label tariff --model linear",
+    # The column `credit` gives the label away, so this folder has a warning.
+    "warned": f"testnet train {sites('people-{}.csv', 2)} --label approved --kind note=ignore "
+    "--model linear --name warned --rounds 2 --patience 0 --with-rounds",
 }
 MODELS = dict.fromkeys(("trees", "linear", "private", "network", "adapted", "fitted"), FURTHER)
-MODELS |= {"head": "farms/red", "tuned": TEXTS}
+MODELS |= {"head": "farms/red", "tuned": TEXTS, "typed": TYPED, "warned": FURTHER}
 """Each with the rows that it is given."""
 BATCHES = {"images.csv": "predict farms/red --model models/head"}
 """`bought` has the other kinds."""
@@ -91,11 +96,13 @@ def _write_inputs() -> None:
     for seed in range(4):
         write_csv(Path(f"tables/people-{seed}.csv"), people(80, seed))
         write_csv(Path(f"tables/texts-{seed}.csv"), texts(42, seed).to_pylist())
+    write_typed(Path(TYPED), 80, 0)
     write_farms(Path("farms"), count=16)
     write_pretrained(Path(ENCODER), BERT | SMALLER)
     write_pretrained(Path(DECODER), LLAMA | SMALLER)
     write_image_model(Path(VISION), DINOV2 | {"hidden_size": 8, "mlp_ratio": 3})
     write_agents()
+    write_models(Path("own"))
     write_app(Path("app"))
 
 
@@ -117,7 +124,8 @@ def _record_results() -> None:
     lines = {name: [f"verify study models/{name}"] for name in STUDIES}
     for name in WITH_STEPS:
         lines[name].append(f"verify study models/{name} --key-file keys/{name}")
-    lines["fitted"] = [f"verify model models/fitted --retrain {FURTHER}"]
+    for name in ("fitted", "typed"):
+        lines[name] = [f"verify model models/{name} --retrain {MODELS[name]}"]
     for name, rows in MODELS.items():
         lines.setdefault(name, []).extend(
             (

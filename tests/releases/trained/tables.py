@@ -7,6 +7,7 @@ from random import Random
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.parquet as pq
 
 from tests.compute.features.shopping import purchases
 from tests.compute.pretrained.tuning import chat, texts, write_lines
@@ -51,6 +52,19 @@ def people(count: int, seed: int) -> list[dict]:
             }
         )
     return rows
+
+
+def write_typed(path: Path, count: int, seed: int) -> None:
+    """Write Parquet with typed columns, and with codes that need version 3 of features."""
+    rows = people(count, seed)
+    columns = {
+        "tariff": ["1.10" if row["income"] and row["income"] > 44 else "1.1" for row in rows],
+        "stay": pa.array([timedelta(hours=row["age"]) for row in rows], pa.duration("ns")),
+        "joined": pa.array([row["joined"] for row in rows], pa.timestamp("us", "Europe/Oslo")),
+        "is_male": [row["sex"] == "male" for row in rows],
+        "approved": [row["approved"] == "yes" for row in rows],
+    }
+    pq.write_table(pa.table(columns), path)
 
 
 def write_csv(path: Path, rows: list[dict], separator: str = ",", encoding: str = "utf-8") -> Path:
