@@ -114,4 +114,5 @@ def test_a_score_warns_of_a_zone_that_the_sites_lack(tmp_path):
 
 def test_a_site_can_offer_every_version_of_every_kind():
     offer = replace(OFFER, kinds=tuple(version for kind in KINDS for version in kind.versions))
-    assert schema.decode(type(offer), data := schema.encode(offer), len(data)) == offer
+    data = schema.encode(offer)
+    assert schema.decode(type(offer), data, len(data)) == offer
