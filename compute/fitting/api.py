@@ -23,5 +23,6 @@ from compute.fitting.plans import (
     PlannedTrial,
     describe_settings,
     finish_training,
+    judge_state,
     model_of,
 )

@@ -1,6 +1,7 @@
 """All trials of a training: as they are planned, and when they have ended."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import numpy as np
@@ -10,7 +11,14 @@ from compute.export.api import AllowedFamily, TrainedModel
 from compute.export.manifest import TRAINING_VERSION
 from compute.features.api import check_features_fit
 from compute.features.document import FeaturesDocument
-from compute.fitting.formats import FailureCause, FitResult, LossPoint, TrainingRecipe, read_state
+from compute.fitting.formats import (
+    FailureCause,
+    FitResult,
+    FitState,
+    LossPoint,
+    TrainingRecipe,
+    read_state,
+)
 from compute.fitting.learner import learner_of
 from compute.fitting.options import FitOptions
 from compute.fitting.parts import LoadBlob
@@ -80,14 +88,14 @@ class FinishedFit:
 def finish_training(plan: FitPlan, states: Sequence[Sequence[Cid]], load: LoadBlob) -> FinishedFit:
     """Choose the best trial. states: of each trial, after each part. Only the last are loaded.
 
-    Raises Invalid: `training_malformed`, and as `FailureCause.as_error` if all trials have failed.
+    Raises Invalid as `FailureCause.as_error` if all trials have failed.
     """
     trials: list[FinishedTrial] = []
     best, result = 0, None
     for planned, cids in zip(plan.trials, states, strict=True):
-        last = read_state(load(cids[-1]))
-        if last.recipe != planned.work.recipe or not last.is_last:
-            raise FailureCause.STATE.as_error()
+        last = judge_state(load(cids[-1]), planned.work, plan.features)
+        if not last.is_last:
+            last = _failed_state(planned.work)
         if last.result and (result is None or last.result.validation_loss < result.validation_loss):
             best, result = len(trials), last.result
         loss = last.result.validation_loss / ONE if last.result else None
@@ -95,6 +103,33 @@ def finish_training(plan: FitPlan, states: Sequence[Sequence[Cid]], load: LoadBl
     if result is None:
         raise (trials[0].failure or FailureCause.STATE).as_error()
     return FinishedFit(plan, tuple(trials), best, result)
+
+
+def judge_state(blob: bytes, work: TrainingWork, features: FeaturesDocument | None) -> FitState:
+    """Read the state that workers have delivered. An unsound one counts as a failure.
+
+    features: without them, the model of a last state is not looked at.
+    """
+    with suppress(Invalid):
+        state = read_state(blob)
+        if state.recipe == work.recipe and _is_sound(state, features):
+            return state
+    return _failed_state(work)
+
+
+def _is_sound(state: FitState, features: FeaturesDocument | None) -> bool:
+    """Raises Invalid if its model does not open."""
+    if (result := state.result) is None:
+        return True
+    if features is not None:
+        model = model_of(result, features)
+        _ = model.traits, model.family.tensors()  # They compare its recipe with its sizes.
+    is_float = round(result.validation_loss / ONE * ONE) == result.validation_loss
+    return is_float and state.failure is None
+
+
+def _failed_state(work: TrainingWork) -> FitState:
+    return FitState(work.recipe, 0, (), failure=FailureCause.STATE)
 
 
 def model_of(result: FitResult, features: FeaturesDocument) -> TrainedModel:

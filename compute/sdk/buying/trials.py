@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import trio
 
-from compute.fitting.api import FitPlan, FitState, PlannedTrial, read_state
+from compute.fitting.api import FitPlan, FitState, PlannedTrial, judge_state
 from compute.sdk.buying.journal import PartJournal, cancel_request
 from compute.sdk.buying.outcomes import (
     FULL_QUEUE,
@@ -216,7 +216,8 @@ class TrialOrders:
         asked = ListPassedParts(trial.id, len(trial.passed))
         parts = await self._client.read(list_passed_parts, asked)
         for part in parts[: trial.paid_parts - len(trial.passed)]:
-            state = read_state(await self._fetch(part.state))
+            blob = await self._fetch(part.state)
+            state = judge_state(blob, trial.planned.work, self._plan.features)
             trial.passed.append(part)
             done = sum(len(other.passed) for other in self._trials)
             total = sum(other.parts for other in self._trials)

@@ -13,11 +13,9 @@ from p2p_aios.ledger.lookup import list_open_jobs, read_committee
 from p2p_aios.ledger.state import State
 from p2p_aios.network.identity import address_of
 from p2p_aios.node.chain.local_chain import Chain
-from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.confidential import NOT_CHECKED, CheckStage, NodeAddress
-from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.trainings import is_training_part
-from p2p_aios.types.transit import HELD_BYTES_MAX
+from p2p_aios.types.transit import HELD_BYTES_MAX, largest_blob
 from p2p_aios.units import Address, Cid, Hash, Height
 
 UNCOLLECTED_BLOCKS: Final = 172_800
@@ -53,8 +51,7 @@ class TransitPart:
         return cid in self.inputs[1:] and cid != self.output
 
     def bytes_max(self, cid: Cid) -> int:
-        is_state = self.is_training and cid not in self.inputs
-        return BLOB_BYTES_MAX if is_state or cid in self.inputs[1:] else PART_BYTES_MAX
+        return largest_blob(cid, self.inputs, is_training=self.is_training)
 
 
 @dataclass(frozen=True, slots=True)

@@ -207,6 +207,8 @@ class TransitService:
                 )
                 purpose = duty if is_duty else PullPurpose.CLIENT
                 path = await self._pull(sources, cid, part.bytes_max(cid), purpose)
+            elif self.store.sizes.get(cid, 0) > part.bytes_max(cid):
+                raise absent(cid)  # An upload that names no part may be larger.
             elif claim is not None and claim.job is None:
                 return path
             if claim is not None:

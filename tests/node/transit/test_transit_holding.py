@@ -147,3 +147,18 @@ async def test_a_wrong_upload_leaves_nothing(tmp_path):
             answer = await http.put(url, content=b"other", headers=headers)
             assert answer.json()["error"]["data"]["code"] == code
         assert await node.holds()
+
+
+async def test_an_output_above_the_limit_is_absent_also_if_the_node_holds_it(tmp_path):
+    async with open_scene(tmp_path) as scene:
+        buyers, workers = await scene.start("buyers"), await scene.start("workers")
+        for size in (PART_BYTES_MAX, PART_BYTES_MAX + 1):
+            id, junk = await scene.begin(buyers, workers), bytes(size)
+            cid = await buyers.stranger.put(junk)
+            await scene.deliver(id, junk)
+            for fetch in (buyers.buyer.fetch, buyers.transit.fetch):  # a client's, and a duty's
+                if size == PART_BYTES_MAX:
+                    assert await fetch(id, cid) == junk
+                    continue
+                with pytest.raises(Unavailable, match="blob_absent"):
+                    await fetch(id, cid)

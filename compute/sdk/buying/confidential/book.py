@@ -13,6 +13,8 @@ from p2p_aios.crypto.keys import address_of
 from p2p_aios.ledger.compute.parts import part_of
 from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.engines import EnginePart
+from p2p_aios.types.trainings import is_training_part
+from p2p_aios.types.transit import largest_blob
 from p2p_aios.types.views import Natural
 from p2p_aios.units import Address, Amount, Cid, Hash
 
@@ -101,9 +103,18 @@ class ConfidentialOrder:
     @property
     def part(self) -> EnginePart:
         """As it was signed, whatever a node says."""
+        return part_of(self._action)
+
+    def admits(self, cid: Cid, output: bytes) -> bool:
+        """Tell whether an output is small enough for nodes to pass it on to the validators."""
+        inputs, is_training = self._action.inputs, is_training_part(self.part)
+        return len(output) <= largest_blob(cid, inputs, is_training=is_training)
+
+    @property
+    def _action(self) -> SubmitJob:
         action = self.entry.read_signed().action
         assert isinstance(action, SubmitJob)
-        return part_of(action)
+        return action
 
 
 class OrderBook:
@@ -119,7 +130,7 @@ class OrderBook:
         """One is enough to take a bond, so no worker gets a second."""
         self._jobs: defaultdict[int, list[Hash]] = defaultdict(list)
         for order in journal.read_records(_PREFIX, ConfidentialOrder):
-            self._index(order)
+            self._index(self._without_oversized(order))
 
     def of_part(self, number: int) -> list[ConfidentialOrder]:
         return [self.orders[job] for job in self._jobs.get(number, ())]
@@ -162,6 +173,15 @@ class OrderBook:
         """List those that have ended, by their parts."""
         orders = sorted(self.orders.values(), key=lambda order: (order.number, order.job))
         return tuple(filter(None, map(dispute_of, orders)))
+
+    def _without_oversized(self, order: ConfidentialOrder) -> ConfidentialOrder:
+        """AIOS 0.14.0 has kept outputs that cannot be shown. They count as absent."""
+        is_disputable = order.is_open and order.judgement is not Judgement.ACCEPTED
+        if not (is_disputable and order.output) or order.shown_rows:
+            return order
+        if order.admits(order.output, self.load_output(order.job)):
+            return order
+        return replace(order, output=None, judgement=Judgement.UNCHECKED)
 
     def _store(self, order: ConfidentialOrder) -> None:
         with self.journal.together():

@@ -6,13 +6,12 @@ state is discarded, the entries after it are left aside, unless the same state c
 """
 
 import os
-from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Annotated, Final
 
 from compute.batch.encryption import OpenedPart
-from compute.fitting.api import FitPlan, read_state
+from compute.fitting.api import FitPlan, FitState, judge_state, read_state
 from compute.fitting.confidential import TrainingRow
 from compute.fitting.options import TRIALS_MAX
 from compute.sdk.buying.journal import PartEntry, PartJournal
@@ -74,9 +73,10 @@ class TrainingCourse:
 
     slowness = 1
 
-    def __init__(self, journal: PartJournal, planned: Mapping[Cid, bytes]) -> None:
-        """planned: blobs that need not be read from the journal."""
-        self._journal, self._planned = journal, planned
+    def __init__(self, journal: PartJournal, plan: FitPlan | None) -> None:
+        """plan: None in a cancellation, which has only the journal."""
+        self._journal, self._planned = journal, plan.blobs if plan else {}
+        self._features = plan.features if plan else None
         stored = schema.decode(StoredTraining, journal.read("fact", "training"))
         self.trials, self.base_name = stored.trials, stored.base_name
         self.starts = {it.number: it for it in journal.read_records(_PREFIX, PartStart)}
@@ -122,6 +122,10 @@ class TrainingCourse:
             why = f"{self._journal.path} is damaged; without it, the training is paid anew"
             raise Corrupt("batch_journal_damaged", why)
         return blob
+
+    def judge(self, number: int, state: bytes) -> FitState:
+        """Read a state after an entry, as `judge_state` does."""
+        return judge_state(state, self.trials[self.starts[number].trial].work, self._features)
 
     def open_part(self, number: int) -> OpenedPart:
         """Write an entry as its worker will read it."""

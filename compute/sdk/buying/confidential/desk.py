@@ -230,9 +230,12 @@ class OrderDesk:
         """Put the output of a delivered order into the journal. Raises as `transit.fetch`."""
         cid = require(view.receipt, "it is delivered").output
         blob = await self.client.transit.fetch(view.id, cid)
+        if not (order := self.book.orders[view.id]).is_unchecked:
+            return
+        if not order.admits(cid, blob):  # A node of AIOS 0.14.0 may serve it.
+            raise Unavailable("blob_absent", "an output is larger than a part's", Trait.UNSERVED)
         self.withheld.discard(view.id)
-        if self.book.orders[view.id].is_unchecked:
-            self.book.keep_output(view.id, cid, blob)
+        self.book.keep_output(view.id, cid, blob)
 
     async def _upload(self, blobs: Mapping[Cid, bytes]) -> None:
         async def renew(cid: Cid) -> None:

@@ -61,7 +61,6 @@ class ConfidentialOrders(ConfidentialPlan):
         super().__post_init__()
         self._draw = WorkerDraw()
         self._is_checking = False
-        self._dispute_fee = 0
         self._is_crowded = False
         """Whether the last order has waited in vain on the chain. Waiting here costs no fees."""
 
@@ -127,11 +126,11 @@ class ConfidentialOrders(ConfidentialPlan):
         return self._results.count_unordered(number)
 
     async def read_later_fees(self) -> int:
-        is_judged = self._has_all_results and not self.book.liars
-        dispute = 0 if is_judged else await self.read_dispute_fee()
-        return dispute + self.paying_fee * len(self._settler.list_unsettled())
+        defences = sum(map(self.count_defence, self.book.list_open()))
+        return defences + self.paying_fee * len(self._settler.list_unpaid())
 
     async def collect(self) -> None:
+        await self.price_accusation()
         await self._settler.look()
         for _ in range(0, len(self.book.active), OPEN_MAX):
             await self._desk.look()
@@ -155,7 +154,7 @@ class ConfidentialOrders(ConfidentialPlan):
         if others := {order.buyer for order in self.book.active.values()} - {key.address}:
             why = f"only {format_address(min(others))} can end the open parts; use that --key"
             raise Invalid("not_submitter", why)
-        self._dispute_fee = await self.read_dispute_fee()
+        await self.price_accusation()
         if self._needs_check():
             # A machine that cannot check must find that out before it pays.
             await trio.to_thread.run_sync(self._prepare_check)
@@ -309,7 +308,7 @@ class ConfidentialOrders(ConfidentialPlan):
         cipher = PartCipher(part, self.job_key.part_key(chain, key.address, part))
         rows = await trio.to_thread.run_sync(self._encrypt_rows, cipher)
         order = replace(order, inputs=(cid_of(rows), *part.spec.blobs), arguments=encode_part(part))
-        later = self._dispute_fee + self.paying_fee * len(self._settler.list_unsettled())
+        later = await self.read_later_fees()
         agree = partial(approve, order.payment, Amount(self.highest_fee(order) + later))
         held = len(rows) + self._count_held(number)
         try:

@@ -8,7 +8,7 @@ from typing import Final
 import trio
 
 from compute.batch.encryption import EncryptedModel, encrypt_model
-from compute.sdk.buying.confidential.book import OrderBook
+from compute.sdk.buying.confidential.book import ConfidentialOrder, Judgement, OrderBook
 from compute.sdk.buying.confidential.secrecy import read_job_key
 from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.offers import require_opt_ins
@@ -50,6 +50,7 @@ class ConfidentialPlan(JobOrders):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._stopped_s: dict[Address, float] = {}
+        self._accusing_fee = 0
 
     @property
     def choices(self) -> Confidentiality:
@@ -73,14 +74,23 @@ class ConfidentialPlan(JobOrders):
         """For one order. Several in one transaction cost less."""
         return self.tariff.fee(PayParts((ZERO_HASH,)))
 
-    async def read_dispute_fee(self) -> Amount:
-        """Price one dispute. A bound on the cost must leave room for it."""
-        accusation = None
+    @cached_property
+    def demanding_fee(self) -> Amount:
+        return self.tariff.fee(DisputePart(ZERO_HASH, None))
+
+    async def price_accusation(self) -> None:
+        """Find the fee of an accusation, which has a key for each member of the committee."""
         if self.choices.may_dispute:
             committee = await self._client.committee()
             keys = (bytes(145),) * len(committee.members)
             accusation = Accusation(PART_ROWS_MAX - 1, committee.epoch, keys, _LONGEST_NODE)
-        return self.tariff.fee(DisputePart(ZERO_HASH, accusation))
+            self._accusing_fee = self.tariff.fee(DisputePart(ZERO_HASH, accusation))
+
+    def count_defence(self, order: ConfidentialOrder) -> int:
+        """Add up the fees of the disputes that an open order can still need."""
+        if order.shown_rows or order.judgement not in (Judgement.UNCHECKED, Judgement.WRONG):
+            return 0
+        return self._accusing_fee + (0 if order.is_demanded else self.demanding_fee)
 
     async def read_offers(self) -> BatchOffers:
         offers = await super().read_offers()
@@ -117,7 +127,9 @@ class ConfidentialPlan(JobOrders):
         return cheap if len(cheap) >= self.choices.copies else list(workers)
 
     def highest_fee(self, order: SubmitJob) -> Amount:
-        return Amount(self.tariff.fee(order) + self.paying_fee)
+        """A bound that admits an order must admit its defence: a demand, then an accusation."""
+        defence = self.demanding_fee + self._accusing_fee
+        return Amount(self.tariff.fee(order) + self.paying_fee + defence)
 
     async def require_room(self, part_bytes: int, remedy: str = "lower --part-rows, ") -> None:
         """Refuse a part that the node can never hold with its copy and its model.

@@ -7,6 +7,7 @@ void. An order has at most one under way.
 import math
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -20,8 +21,7 @@ from compute.sdk.buying.prices import OnOrder
 from compute.sdk.buying.signed import RESENDING_BLOCKS, is_decided, resend
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
-from p2p_aios.errors import Invalid, require
-from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.storage.objects.part_keys import JobKey, envelope_of
 from p2p_aios.types.confidential import (
     NOT_CHECKED,
@@ -41,7 +41,8 @@ GATHERING_BLOCKS: Final = 40
 SHOWING_BLOCKS: Final = 20
 """So often the evidence of an accusation is offered again, since a node may lose it."""
 FAILURES_MAX: Final = 3
-"""Of the transactions about one order, in one run."""
+"""Of the transactions about one order, in one run. After so many, a payment ends the run, and a
+dispute is tried only once in `SHOWING_BLOCKS`."""
 _PREFIX: Final = "sent "
 _OUR_TURN: Final = (CheckStage.CHECKING, CheckStage.SERVED)
 _VERDICTS: Final = {
@@ -70,12 +71,19 @@ class OrderSettler:
         self._sent_s: dict[Hash, float] = {}
         self._shown_s: dict[Hash, float] = {}
         self._failures: Counter[Hash] = Counter()
+        self._resting_s: dict[Hash, float] = {}
         self._gathering_s = math.inf
 
     def list_unsettled(self) -> list[ConfidentialOrder]:
         """List the open orders for which no transaction is under way."""
         busy = self._list_busy()
         return [order for order in self._book.list_open() if order.job not in busy]
+
+    def list_unpaid(self) -> list[ConfidentialOrder]:
+        """List the open orders for which no payment is under way."""
+        actions = (entry.read_signed().action for entry in self.pending.values())
+        paid = {job for it in actions if isinstance(it, PayParts) for job in it.jobs}
+        return [order for order in self._book.list_open() if order.job not in paid]
 
     def wants_evidence(self, order: ConfidentialOrder) -> bool:
         """Tell whether a wrong row of this order would lead to an accusation."""
@@ -86,7 +94,7 @@ class OrderSettler:
         return self.may_accuse and order.is_open and is_first
 
     async def look(self) -> None:
-        """Find out what became of the transactions. Raises their Invalid if they keep failing."""
+        """Find out what became of the transactions. Raises Invalid if payments keep failing."""
         for id, entry in [*self.pending.items()]:
             body, jobs = entry.read_signed(), _jobs_of(entry)
             if not is_decided(
@@ -106,7 +114,8 @@ class OrderSettler:
             self._drop(id, is_included=is_included)
             self.desk.forget(jobs)
             if code:
-                self._count_failure(jobs[0], Invalid(code, "the chain refuses to settle a part"))
+                fault = Invalid(code, "the chain refuses to settle a part")
+                self._count_failure(jobs[0], fault, is_payment=isinstance(body.action, PayParts))
 
     async def send_again(self) -> None:
         """Repeat the undecided transactions, but no accusation that this run forbids."""
@@ -127,14 +136,24 @@ class OrderSettler:
         Raises as `approve`, but not while a dispute is open: its refund may leave enough.
         """
         await self._pay(key, approve, may_gather)
+        faults: list[Unavailable] = []
         for job in [order.job for order in self.list_unsettled()]:
-            order, stage = self._book.orders[job], self.desk.stage_of(job)
-            if stage is CheckStage.ACCUSED:
-                await self._show_again(order)
-            elif stage in _OUR_TURN and self._is_accusable(order):
-                await self._accuse(key, approve, order)
-            elif stage is CheckStage.CHECKING and order.is_unchecked and job in self.desk.withheld:
-                await self._demand(key, approve, order)
+            try:
+                if trio.current_time() >= self._resting_s.get(job, -math.inf):
+                    await self._defend(key, approve, self._book.orders[job])
+            except Unavailable as fault:  # The time of the other orders runs, too.
+                faults.append(fault)
+        if faults:
+            raise faults[0]
+
+    async def _defend(self, key: KeyPair, approve: OnOrder, order: ConfidentialOrder) -> None:
+        stage, is_withheld = self.desk.stage_of(order.job), order.job in self.desk.withheld
+        if stage is CheckStage.ACCUSED:
+            await self._show_again(order)
+        elif stage in _OUR_TURN and self._is_accusable(order):
+            await self._accuse(key, approve, order)
+        elif stage is CheckStage.CHECKING and order.is_unchecked and is_withheld:
+            await self._demand(key, approve, order)
 
     def _is_accusable(self, order: ConfidentialOrder) -> bool:
         is_only = self._book.accusations.get(order.worker, order.job) == order.job
@@ -171,10 +190,15 @@ class OrderSettler:
     async def _accuse(self, key: KeyPair, approve: OnOrder, order: ConfidentialOrder) -> None:
         client, part = self._client, order.part
         view = await client.job(order.job)  # No row is shown for a part that has just closed.
-        if view.state is not JobStatus.DELIVERED:
+        if view.check is None or view.check.stage not in _OUR_TURN:
             return
         node = await client.transit.node()
-        await self._show(order)
+        if not await self._show_output(order) and view.check.stage is CheckStage.CHECKING:
+            return await self._demand(key, approve, order)
+        try:
+            await self._show_inputs(order)
+        except Invalid as fault:
+            return self._count_failure(order.job, fault, is_payment=False)
         if await client.transit.node() != node:
             return
         (chain, _), committee = await client.chain(), await client.committee()
@@ -189,15 +213,25 @@ class OrderSettler:
         rows = "all rows" if is_training_part(part) else f"{rows} of part {part.part}"
         self.tell(f"{format_address(order.worker)} is accused, which shows the validators {rows}")
 
-    async def _show(self, order: ConfidentialOrder) -> None:
-        for blob in self._book.load_output(order.job), *await self.desk.make_inputs(order):
+    async def _show_output(self, order: ConfidentialOrder) -> bool:
+        """False if the node refuses it. Validators must then get it from its worker."""
+        try:
+            await self._client.transit.put(self._book.load_output(order.job), order.job)
+        except Invalid:
+            return False
+        return True
+
+    async def _show_inputs(self, order: ConfidentialOrder) -> None:
+        for blob in await self.desk.make_inputs(order):
             await self._client.transit.put(blob, order.job)
         self._shown_s[order.job] = trio.current_time()
 
     async def _show_again(self, order: ConfidentialOrder) -> None:
         due_s = trio.current_time() - SHOWING_BLOCKS * self.desk.block_s
         if order.is_open and order.output and self._shown_s.get(order.job, due_s) <= due_s:
-            await self._show(order)
+            with suppress(Invalid, Unavailable):  # The next step tries again.
+                await self._show_output(order)
+                await self._show_inputs(order)
 
     async def _send(
         self, key: KeyPair, approve: OnOrder, action: PayParts | DisputePart, **changes: Any
@@ -228,7 +262,7 @@ class OrderSettler:
             jobs = _jobs_of(self.pending[signings[0]])  # They may just have closed.
             self._drop(signings[0], is_included=False)
             self.desk.forget(jobs)
-            self._count_failure(jobs[0], refusal)
+            self._count_failure(jobs[0], refusal, is_payment=isinstance(action, PayParts))
         else:
             self._sent_s[id] = trio.current_time()
         return True
@@ -250,10 +284,16 @@ class OrderSettler:
             if not is_included:
                 journal.add_fee(-entry.read_signed().fee)
 
-    def _count_failure(self, job: Hash, fault: Invalid) -> None:
+    def _count_failure(self, job: Hash, fault: Invalid, *, is_payment: bool) -> None:
+        """A payment fails only because of the account. A dispute concerns its order alone."""
         self._failures[job] += 1
-        if self._failures[job] >= FAILURES_MAX:
+        if self._failures[job] < FAILURES_MAX:
+            return
+        if is_payment:
             raise fault
+        self._resting_s[job] = trio.current_time() + SHOWING_BLOCKS * self.desk.block_s
+        part = self._book.orders[job].number + 1
+        self.tell(f"part {part} cannot be disputed now, and may be paid unchecked: {fault.message}")
 
 
 def describe_verdict(dispute: PartDispute) -> str:

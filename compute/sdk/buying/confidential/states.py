@@ -1,6 +1,6 @@
 """Decides which states of a confidential training count."""
 
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import dataclass
 from secrets import SystemRandom
 
@@ -8,15 +8,15 @@ import trio
 
 from compute.batch.concealing import concealing
 from compute.batch.encryption import decrypt_state
-from compute.fitting.api import read_recipe, read_state
+from compute.fitting.api import FailureCause, read_recipe
 from compute.fitting.confidential import run_opened
 from compute.models.overtime import dropping_when
-from compute.sdk.buying.confidential.book import ConfidentialOrder
+from compute.sdk.buying.confidential.book import ConfidentialOrder, Judgement
 from compute.sdk.buying.confidential.checking import CheckedCopies
 from compute.sdk.buying.confidential.course import TrainingCourse
 from compute.sdk.buying.confidential.results import OrderResults
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import require
 from p2p_aios.units import ZERO_HASH, Cid, Hash
 
 
@@ -55,22 +55,55 @@ class TrainingResults(OrderResults):
         if known:
             cids[ZERO_HASH] = Cid(known)
         is_agreed = len(cids) > 1 and len(set(cids.values())) == 1
-        if is_agreed and not sample_rows and self._is_usual(number, state):
+        is_due = sample_rows or self._is_doubted(number)
+        if is_agreed and not is_due and self._is_usual(number, state):
             return CheckedCopies({}, 0), state
         right = cid_of(state := self._repeat(number))
         wrong = {job: 0 for job, cid in cids.items() if cid != right}
         return CheckedCopies(wrong, 1), state if len(wrong) < len(cids) else b""
 
+    async def check(self, orders: Sequence[ConfidentialOrder]) -> None:
+        await super().check(orders)
+        self.drop_unusable(self.course.starts[orders[0].number].trial)
+
+    def drop_unusable(self, trial: int) -> None:
+        """Go back if a trial has ended with an unsound state, or could not use the one before.
+
+        Two workers have then agreed on a false one. The latest that the buyer has not calculated
+        is ordered again.
+        """
+        book, course = self.book, self.course
+        if course.current[trial] is not None:
+            return
+        last = course.passed[trial][-1]
+        state = course.judge(last, course.load(require(course.state_after(last), "it has passed")))
+        if state.failure is not FailureCause.STATE:
+            return
+        for number in reversed(course.passed[trial]):
+            accepted = [it for it in book.of_part(number) if it.judgement is Judgement.ACCEPTED]
+            if not any(order.checked_rows for order in accepted):
+                self.tell(f"the workers of part {number + 1} may have agreed on a false state")
+                with self._journal.together():
+                    for order in accepted:
+                        # An open one still has its output, and can be accused.
+                        judgement = Judgement.UNCHECKED if order.is_open else Judgement.DISCARDED
+                        book.change(order.job, judgement=judgement)
+                    self.update(number)
+                return
+
     def _is_usual(self, number: int, blob: bytes) -> bool:
         """Tell whether a state can follow this part, and is no failure, which is cheap to fake."""
         start = self.course.starts[number]
         work = self.course.trials[start.trial].work
-        with suppress(Invalid):
-            state = read_state(blob)
-            steps = (start.part + 1) * read_recipe(self.course.load(work.recipe)).part_steps
-            can_go_on = state.is_last or (start.part + 1 < work.parts and state.steps == steps)
-            return state.recipe == work.recipe and state.failure is None and can_go_on
-        return False
+        state = self.course.judge(number, blob)
+        steps = (start.part + 1) * read_recipe(self.course.load(work.recipe)).part_steps
+        can_go_on = state.is_last or (start.part + 1 < work.parts and state.steps == steps)
+        return state.failure is None and can_go_on
+
+    def _is_doubted(self, number: int) -> bool:
+        """Tell whether a state of this part was accepted on trust, and then thrown away."""
+        orders = self.book.of_part(number)
+        return any(it.is_compared and it.judgement is not Judgement.ACCEPTED for it in orders)
 
     def _repeat(self, number: int) -> bytes:
         opened = self.course.open_part(number)

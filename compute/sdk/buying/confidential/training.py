@@ -180,7 +180,7 @@ class ConfidentialTraining:
     ) -> ConfidentialTrials:
         choices = _chosen(terms).for_training()
         own = BatchTerms(terms.price, None, terms.window_blocks, terms.max_cost, choices)
-        self._course = course = TrainingCourse(self.journal, self._plan.blobs)
+        self._course = course = TrainingCourse(self.journal, self._plan)
         tariff = await read_tariff(client)
         return ConfidentialTrials(client, tariff, course, self.journal, own, tell, self._payments)
 
@@ -191,7 +191,7 @@ async def wind_up(
     """Check and settle the open parts of a cancelled training. Raises as `ConfidentialOrders`."""
     choices = require(secrecy.read_choices(journal), "it is confidential").for_training()
     terms = BatchTerms(max_cost=read_bound(journal), confidential=choices)
-    course, tariff = TrainingCourse(journal, {}), await read_tariff(client)
+    course, tariff = TrainingCourse(journal, None), await read_tariff(client)
     orders = ConfidentialTrials(client, tariff, course, journal, terms, tell)
     await orders.wind_up(key, bound_cost(journal, terms, approve_all))
     journal.note_fact("cancelled", b"1")

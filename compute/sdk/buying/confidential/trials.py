@@ -51,6 +51,7 @@ class ConfidentialTrials(ConfidentialOrders):
             seats[:] = [order.worker, *(it for it in seats if it != order.worker)]
         for trial, seats in enumerate(self._seats):
             self._draws[trial] = min(TRAINING_SEATS, len(seats))
+            self._results.drop_unusable(trial)  # An earlier run may have accepted such a state.
 
     @property
     def group_rows(self) -> int:
