@@ -139,6 +139,23 @@ def test_workers_of_version_1_run_all_but_rows_that_it_misreads(net, aios):
         assert account(net).balance == before.balance
 
 
+@pytest.mark.parametrize(
+    ("name", "graph"), [("code", CODES), ("flag", FLAGS)], ids=["code", "flag"]
+)
+def test_a_batch_of_an_uncorrected_model_is_not_bought_again_but_warns(net, name, graph):
+    save(graph, f"{name}.onnx")
+    Path("gaps.csv").write_text("code,flag\n,true\n")
+    purchase = Purchase(net, f"former-{name}.csv", ("predict", "gaps.csv", f"{name}.onnx"))
+    task = choose_model("predict", f"{name}.onnx")
+    with net.working(batches=accepting(1)):
+        purchase.run(BatchTerms(), chosen=replace(task, model=task.model.find_former()))
+        spent, output, purchase.notes = purchase.spent, Path(purchase.out).read_bytes(), []
+        purchase.run(BatchTerms())
+    assert (purchase.spent, Path(purchase.out).read_bytes()) == (spent, output)
+    assert purchase.has_told("began with AIOS 0.14")
+    assert not purchase.has_told("exact pass")
+
+
 def test_a_callers_name_never_opens_a_path_of_the_node(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("owner/folder").mkdir(parents=True)

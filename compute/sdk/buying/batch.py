@@ -402,8 +402,9 @@ class FileBatch:
         self.may_bring &= bool(found.task.spec.brought_mib)
 
     def _use(self, task: RowTask) -> None:
-        if (task.version, task.model.base) != (self.task.version, self.task.model.base):
-            self._digest = b""  # The same lines give other questions, so they are read again.
+        was = self.task.version, self.task.model.base, self.task.model.notes
+        if (task.version, task.model.base, task.model.notes) != was:
+            self._digest = b""  # The same lines give other questions or notes, so read them again.
         self.task, self._record = task, replace(self._record, spec=task.spec)
 
     def _warn(self, *notes: str) -> None:

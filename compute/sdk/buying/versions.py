@@ -73,9 +73,11 @@ def list_begun(task: RowTask, journal: PartJournal) -> Iterator[RowTask]:
     version = int(journal.read("fact", "answers") or FIRST_ANSWERS)
     if version > task.version:
         return
-    former = None if has_ended(journal) else task.model.find_former()
+    former = task.model.find_former()
+    if former and has_ended(journal) and not former.notes:
+        former = None  # Its results must not pass for those of today's model.
     for model in filter(None, (task.model, former)):
-        for format_version in range(model.version, 0, -1):
+        for format_version in range(model.version, (model.oldest_version or 1) - 1, -1):
             yield replace(task, version=version, model=replace(model, version=format_version))
 
 
@@ -131,7 +133,7 @@ def choose_offered(task: RowTask, offers: BatchOffers, workers: Sequence[BatchOf
 def describe_fallback(wanted: RowTask, used: RowTask) -> str:
     """Say how the results of an older version differ from those of a local run, if they do."""
     differences = []
-    if used.model.version < wanted.model.version:
+    if used.model.base and used.model.version < wanted.model.version:
         differences.append(
             f"this batch uses version {used.model.version} of the exact pass, whose last digits "
             "differ from those of --local"
