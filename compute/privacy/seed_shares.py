@@ -62,7 +62,7 @@ def _fold(limbs: _Limbs) -> None:
 
 def _carry(limbs: _Limbs) -> _Limbs:
     """Leave 32 bits in each limb, and return the multiples of 2^128 that are lost."""
-    carry = np.zeros_like(limbs[0])
+    carry: _Limbs = np.zeros_like(limbs[0])
     for limb in limbs:
         limb += carry
         carry = limb >> _LIMB_BITS

@@ -218,7 +218,7 @@ def _private_key_info(key: KeyPair, version: int = 0) -> bytes:
 
 
 def _uncompress(key: KeyPair) -> bytes:
-    return coincurve.PublicKey(key.public_key).format(compressed=False)
+    return bytes(coincurve.PublicKey(key.public_key).format(compressed=False))
 
 
 def _algorithm(salt: bytes, start: bytes) -> bytes:

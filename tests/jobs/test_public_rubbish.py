@@ -11,7 +11,7 @@ import pytest
 
 from compute.answers.skills import canonical
 from compute.batch.parts import PartCodec, RowResult
-from compute.contributor.trainings.store import TrainingStore
+from compute.contributor.trainings.parts import TrainingParts
 from compute.verify import batch_audit
 from tests.compute.damage import POISON
 from tests.jobs.buying import wait_until
@@ -78,13 +78,15 @@ def test_a_row_that_is_too_long_for_a_page_leaves_the_others_readable(node, work
 
 @pytest.mark.usefixtures("worker")
 def test_a_trial_whose_workers_agree_on_rubbish_fails_alone(net, aios, monkeypatch):
-    put, trainings = TrainingStore.put_outcome, []
+    calculate, trainings = TrainingParts.calculate, []
 
-    def put_rubbish(store, part, state, is_last):
+    async def fake_the_first_trial(parts, part, fetch):
         trainings.append(part.training)
-        put(store, part, b"rubbish" if part.training == trainings[0] else state, is_last)
+        if part.training == trainings[0]:
+            parts.store.put_outcome(part, b"rubbish", True)
+        return await calculate(parts, part, fetch)
 
-    monkeypatch.setattr(TrainingStore, "put_outcome", put_rubbish)
+    monkeypatch.setattr(TrainingParts, "calculate", fake_the_first_trial)
     monkeypatch.setattr("p2p_aios.ledger.compute.trainings.verdicts.AUDITED_ONE_OF", 1 << 60)
     with net.working():
         options = "--model", "mlp", "--epochs", "2", "--search", "2"
