@@ -14,7 +14,7 @@ import numpy as np
 from compute.batch.api import EvenResults, RowResult
 from compute.exact.graph.form import TEXT, Tensor
 from compute.exact.graph.meter import count_values
-from compute.formats.onnx.document import ROW_BYTES_MAX, OutputForm, ResultLayout
+from compute.formats.onnx.document import OutputForm, ResultLayout
 
 _FAILED = RowResult(error="graph_failed")
 _TOO_LARGE = RowResult(error="row_too_costly")
@@ -70,7 +70,7 @@ class ResultCodec:
         stream, outputs = BytesIO(values), [list[Tensor]() for _ in forms]
         while stream.tell() < len(values):
             for form, rows in zip(forms, outputs, strict=True):
-                rows.append(_read_output(stream, form))
+                rows.append(_read_output(stream, form, self._bytes_max))
         return [
             np.array(rows, form.dtype).reshape(-1, form.width) if form.width else rows
             for form, rows in zip(forms, outputs, strict=True)
@@ -126,14 +126,14 @@ def _fits(form: OutputForm, y: Tensor) -> bool:
     return y.dtype == form.dtype and math.prod(outer) == max(1, form.width)
 
 
-def _read_output(stream: BytesIO, form: OutputForm) -> Tensor:
+def _read_output(stream: BytesIO, form: OutputForm, values_max: int) -> Tensor:
     def take(size: int) -> bytes:
         if len(data := stream.read(size)) != size:
             raise ValueError("the result is cut off")
         return data
 
     shape = np.frombuffer(take(4 * form.rank), _LENGTH).tolist() or [form.width]
-    if count_values(shape) > ROW_BYTES_MAX:
+    if count_values(shape) > values_max:  # Empty lists take memory, but no bytes of a result.
         raise ValueError("the result is too large")
     count = math.prod(shape)
     if form.dtype != TEXT:
