@@ -6,9 +6,11 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from compute.features.api import decode_features
 from compute.features.document import ColumnType, TypedColumn
 from compute.planning.training_job import plan_training
 from compute.sdk.trainings import FitOptions, open_training
+from compute.studies.kinds.train_private.settings import AttachedStart
 from compute.studies.registry import KINDS, find_algorithm
 from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
@@ -64,6 +66,17 @@ def test_a_site_gives_seconds_and_printed_periods_and_remembers_its_rows(site):
 def test_a_study_with_an_epsilon_gets_the_same_values(site):
     cells = cells_of(snap(site, needs=RowNeeds(("wait", "month"), privacy=PRIVACY)))
     assert (cells["wait"][0], cells["month"][0]) == (str(3600 * HOURS[0]), str(ROWS.month[0]))
+
+
+def test_public_rows_give_a_private_model_its_types():
+    options = {"label": "late", "epsilon": 1, "public": ROWS[["wait", "late"]]}
+    _, attachment = find_algorithm(StudyKind("train-private", 3)).make(**options)
+    start = schema.decode(AttachedStart, attachment, len(attachment))
+    features = decode_features(start.features)
+    assert features.types == (TypedColumn("wait", ColumnType.DURATION),)
+    assert float(features.features[0].center) == pytest.approx(3600 * HOURS.mean(), rel=0.1)
+    with pytest.raises(Invalid, match="version 4 of the features"):
+        find_algorithm(StudyKind("train-private", 2)).make(**options)
 
 
 def test_a_regression_counts_seconds_in_every_unit(tmp_path):

@@ -15,7 +15,8 @@ from compute.export.model import load_model
 from compute.export.odd_values import OddValueWarning
 from compute.features.api import decode_features, transform
 from compute.features.document import ColumnType, TypedColumn
-from compute.planning.steps import fit_sample
+from compute.planning.request import TaskRequest
+from compute.planning.steps import fit_sample, plan_request
 from compute.planning.training_job import plan_training
 from compute.planning.wishes import TaskWishes
 from compute.sdk.adopted import adapt_features, require_features
@@ -210,6 +211,18 @@ async def test_contributors_get_the_inputs_of_the_sample(folder, name, is_strict
     )
     assert np.array_equal(data.x, transform(features, sample))
     assert data.x[:, 1:5].sum() == len(HOURS)
+
+
+def test_a_task_joins_durations_of_several_units_and_plain_seconds(folder):
+    WAITS.to_parquet("a.parquet")
+    MICROSECONDS.to_parquet("b.parquet")
+    WAITS.assign(wait=HOURS * 3600).to_csv("c.csv", index=False)
+    files = [folder / name for name in ("a.parquet", "b.parquet", "c.csv")]
+    draft, _ = plan_request(TaskRequest(files, "y", TaskWishes()), lambda _: None)
+    (blob,) = (blob for blob in draft.uploads if matches(draft.task.features, blob))
+    features = decode_features(blob)
+    assert features.types == (TypedColumn("wait", ColumnType.DURATION),)
+    assert float(features.features[0].center) == pytest.approx(3600 * HOURS.mean(), rel=0.1)
 
 
 async def test_a_privacy_account_is_found_by_the_stored_integers(folder):
