@@ -19,6 +19,19 @@ from tests.releases.test_stored_network import nearly
 
 pytestmark = [pytest.mark.slow, needs_flower]
 
+IN_PLACE = """
+from dataclasses import replace
+from pathlib import Path
+from compute.contributor.studies.journal import _read, _write
+from compute.contributor.studies.restoring import WitnessNote, _identify
+
+for file in Path().glob("*/workers/*/studies/open/*/witness"):
+    note = _read(file, WitnessNote)
+    _write(file, replace(note, identity=_identify(file.parent / note.name)))
+"""
+"""A site ends these studies if its folder is a copy, as an unpacked one is. An upgrade leaves the
+folder in place, so the release notes the inodes of its witnesses anew."""
+
 
 def test_the_archives_are_there():
     assert "4f8ecd7" in RELEASES
@@ -30,6 +43,7 @@ def test_both_studies_end_as_their_twins(release, is_mixed, tmp_path, tmp_path_f
     old = share_release(release, tmp_path_factory)
     with ExitStack() as stack:
         said = stack.enter_context(network.unpacked(release, tmp_path, ARCHIVE))
+        old.run("-c", IN_PLACE)
         stack.enter_context(network.running_node())
         assert missing(said["printed"], network.read_sites()) == []
         for study in said["open"].values():
