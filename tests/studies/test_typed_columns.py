@@ -79,6 +79,14 @@ def test_public_rows_give_a_private_model_its_types():
         find_algorithm(StudyKind("train-private", 2)).make(**options)
 
 
+def test_public_rows_with_a_zone_still_serve_the_sites_of_an_earlier_release():
+    make = find_algorithm(StudyKind("train-private", 2)).make
+    zoned = ROWS[["at", "cost", "late"]]
+    in_utc = zoned.assign(at=zoned["at"].dt.tz_convert(None))
+    made = [make(label="late", epsilon=1, public=rows) for rows in (zoned, in_utc)]
+    assert made[0] == made[1]
+
+
 def test_a_regression_counts_seconds_in_every_unit(tmp_path):
     sites = write_sites(tmp_path)
     result = run_on_files(sites, "regress", formula="cost ~ wait")
