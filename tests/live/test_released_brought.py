@@ -77,13 +77,18 @@ def old_buyer(old):
     """Runs commands with the release. It has a home of its own, which today has not changed."""
 
     def run(*lines: str) -> list[dict]:
-        where = {"AIOS_HOME": os.path.abspath("college"), **variables_of(old)}
+        where = {"AIOS_HOME": os.path.abspath("college"), **compiling(old)}
         printed = old.run("-m", "tests.releases.any_day", *(f"--json {x}" for x in lines), **where)
         return [json.loads(line) for line in printed.splitlines()]
 
     aios(FOUNDER, "network invite college --role researcher -o college.invite")
     run("init --invite college.invite")
     return run
+
+
+def compiling(program) -> dict[str, str]:
+    """As `variables_of`, but with Numba, which graphs need."""
+    return variables_of(program) | {"NUMBA_DISABLE_JIT": "0"}
 
 
 def check_settled(id: str) -> dict:
@@ -187,14 +192,16 @@ def test_a_buyer_of_the_release_buys_from_the_workers_of_today(old_buyer):
 
 def test_a_worker_of_the_release_passes_the_audits_and_checks_of_today(old, old_buyer):
     aios(FOUNDER, "network invite veteran --role worker -o veteran.invite")
-    with guest("veteran", variables_of(old), brought_mib=BROUGHT_MIB) as address:
+    with guest("veteran", compiling(old), brought_mib=BROUGHT_MIB) as address:
         terms = f"{IN_ONE_PART} {ONLY_FOR_THE_GUEST}"
         old_buyer(*(f"job run {BATCHES[name]} {terms} -o veterans/{name}" for name in GRAPHS))
         named = ("secret.csv", "secret-folder.parquet")
         for name in named:
             buyer(f"job run {BATCHES[name]} {IN_ONE_PART} --worker {address} -o veterans/{name}")
+            buyer(f"job run {BATCHES[name]} --local -o today/{name}")
     for name in (*GRAPHS, *named):
-        assert read_output(f"veterans/{name}") == read_output(f"done/{name}")
+        twin = "today" if name in named else "done"  # The buyer's program writes the kept columns.
+        assert read_output(f"veterans/{name}") == read_output(f"{twin}/{name}")
         (part,) = read_record(f"veterans/{name}").parts
         assert check_settled(part.job.hex())["worker"] == address
 
