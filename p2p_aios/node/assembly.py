@@ -36,7 +36,7 @@ from p2p_aios.node.transit.service import TransitService
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
-from p2p_aios.node.voting.restoring import JOURNAL, has_had_journal
+from p2p_aios.node.voting.restoring import JOURNAL, doubt_other_key, has_had_journal
 from p2p_aios.node.work.bases import BasesWork
 from p2p_aios.node.work.calculator import Calculator, open_calculator
 from p2p_aios.node.work.cards import CardWork
@@ -88,6 +88,7 @@ async def open_parts(
         beacon, voting = None, None
         if (key := identity.validator) is not None:
             journal = stack.enter_context(closing(open_journal(config.node.data / JOURNAL)))
+            doubt_other_key(journal, config.node.data, chain.chain_id, key.address)
             beacon = Beacon(chain, transactions, key)
             await beacon.follow()
             voter = Identity(chain.chain_id, chain.params, key, has_had_journal(config.node.data))

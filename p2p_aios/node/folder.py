@@ -206,10 +206,9 @@ def write_node_folder(wanted: NodeFolder) -> dict[str, str | None]:
 def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
     """Create the folder with its configuration, and give the values to show to the user.
 
-    The caller adds the other files. A validator's key must be a new one, because its journal says
-    that it has never signed. After an error, the folder is gone, so that the user can repeat the
-    command. Raises Invalid: `certificate_unusable`, `folder_exists`;
-    Unavailable(`folder_unwritable`); and as `load_config` and `begin_new`.
+    The caller adds the other files. After an error, the folder is gone, so that the user can repeat
+    the command. Raises Invalid: `certificate_unusable`, `folder_exists`;
+    Unavailable(`folder_unwritable`); and as `load_config`.
     """
     host, _ = RpcSection(wanted.rpc_listen).address
     token = (
@@ -230,10 +229,8 @@ def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
             ) from None
         try:
             replace_file(config, render_config(wanted, token).encode(errors="surrogateescape"))
-            data = load_config(config).node.data
+            load_config(config)
             _prepare_certificate(wanted)
-            if wanted.is_validator:
-                begin_new(data)
             yield told
         except BaseException:
             shutil.rmtree(wanted.folder, ignore_errors=True)
@@ -241,11 +238,17 @@ def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
 
 
 def save_key(wanted: NodeFolder, name: str, key: KeyPair) -> None:
-    """Write NAME.pem. If it is encrypted, NAME.pub tells its address without the passphrase."""
+    """Write NAME.pem. If it is encrypted, NAME.pub tells its address without the passphrase.
+
+    A validator's key must be a new one, because it gets a journal which says that it has never
+    signed. Raises as `begin_new`.
+    """
     path = wanted.folder / f"{name}.pem"
     save_keystore(path, key, wanted.passphrase)
     if wanted.passphrase:
         write_public_half(path, key)
+    if name == "validator":
+        begin_new(load_config(wanted.folder / CONFIG_FILE).node.data, key.address)
 
 
 def set_peers(config: Path, peers: Sequence[str]) -> None:

@@ -278,7 +278,7 @@ def _write_node(
     save_keystore(folder / "owner.pem", keys.owner, None)
     save_keystore(folder / "validator.pem", keys.validator, None)
     save_keystore(folder / "peer.pem", keys.peer, None)
-    begin_new(folder / "data")
+    begin_new(folder / "data", keys.validator.address)
     peers = [
         address_of(_listen(other), peer_id_of(validators[other.name].peer.secret))
         for other in plan.nodes

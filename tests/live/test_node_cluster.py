@@ -104,7 +104,7 @@ async def test_a_late_founder_votes_although_the_chain_stands_without_it(tmp_pat
     """The first founder has no journal, like those of earlier releases."""
     async with open_cluster(tmp_path, params=replace(BRISK, epoch_blocks=1200)) as cluster:
         for seat in range(1, 4):
-            begin_new(tmp_path / f"validator-{seat}")
+            begin_new(tmp_path / f"validator-{seat}", cluster.founders.validators[seat].address)
         *_, third = [await cluster.start_validator(seat) for seat in range(3)]
         await cluster.until_height(3)
         await cluster.stop(third)
@@ -115,7 +115,7 @@ async def test_a_late_founder_votes_although_the_chain_stands_without_it(tmp_pat
 async def test_a_wiped_founder_does_not_take_the_network_for_new(tmp_path: Path) -> None:
     async with open_cluster(tmp_path, params=replace(BRISK, epoch_blocks=1200)) as cluster:
         for seat in range(4):
-            begin_new(tmp_path / f"validator-{seat}")
+            begin_new(tmp_path / f"validator-{seat}", cluster.founders.validators[seat].address)
         shutil.rmtree(tmp_path / "validator-0")
         wiped, *others = [await cluster.start_validator(seat) for seat in range(3)]
         core = wiped.parts.voting.core

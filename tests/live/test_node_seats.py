@@ -58,7 +58,7 @@ async def test_a_newcomer_votes_although_the_others_are_no_quorum(tmp_path: Path
     async with open_cluster(tmp_path, count=2, params=PARAMS, rich=rich) as cluster:
         for seat in range(2):
             await cluster.start_validator(seat)
-        begin_new(tmp_path / "newcomer")
+        begin_new(tmp_path / "newcomer", NEWCOMER.address)
         newcomer = await cluster.start("newcomer", NodeKeys(PEER, NEWCOMER))
         await register(cluster, newcomer)
         await cluster.submit(leaver, RetireValidator(), through=newcomer)

@@ -9,9 +9,10 @@ from typing import Final
 
 from p2p_aios.consensus.memory import UNUSED, memory_of
 from p2p_aios.consensus.records import JournalRecord, Restored, Resumed
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.store.journal import Journal, open_journal
 from p2p_aios.system.files import write_new
-from p2p_aios.units import Hash, Height
+from p2p_aios.units import Address, Hash, Height
 
 JOURNAL: Final = "journal"
 """Name of the journal's folder in a node's data."""
@@ -48,13 +49,26 @@ def doubts_of_copy(
     return Restored(), Resumed(height, Height(height + COPY_BLOCKS_MAX))
 
 
-def begin_new(data: Path) -> None:
+def doubt_other_key(journal: Journal, data: Path, chain_id: Hash, address: Address) -> None:
+    """If an unused journal was made with another key, this one may have signed elsewhere."""
+    try:
+        receipt = _receipt_of(data).read_bytes()
+    except OSError:
+        return  # The journal alone says that it is unused, as when only the data was moved.
+    if format_address(address).encode() in receipt:
+        return
+    if memory_of(journal.replay(), chain_id).is_unused:
+        log.warning("the journal was made with another key, so our seat listens before it signs")
+        journal.append([Restored()])
+
+
+def begin_new(data: Path, address: Address) -> None:
     """Create the journal of a key that the caller has just made. data: the node's data folder.
 
     Never call this for a key that existed before (see `consensus.memory`). Raises OSError, and as
     `open_journal`.
     """
-    _begin(data, UNUSED)
+    _begin(data, UNUSED, f"It was made with the key {format_address(address)}.\n")
 
 
 def begin_restored(data: Path) -> None:
@@ -91,10 +105,10 @@ def allow_resuming(folder: Path, chain_id: Hash, height: Height) -> bool:
         return True
 
 
-def _begin(data: Path, first: JournalRecord) -> None:
+def _begin(data: Path, first: JournalRecord, remark: str = "") -> None:
     with closing(open_journal(data / JOURNAL)) as journal:
         journal.append([first])
-    write_new(_receipt_of(data), RECEIPT, 0o644)
+    write_new(_receipt_of(data), RECEIPT + remark.encode(), 0o644)
 
 
 def _receipt_of(data: Path) -> Path:

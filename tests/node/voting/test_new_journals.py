@@ -8,6 +8,7 @@ import pytest
 
 from p2p_aios.consensus.memory import START, UNUSED
 from p2p_aios.consensus.records import Forgotten, Restored, Resumed
+from p2p_aios.crypto.keystore import generate_key, load_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.node.api import (
     NodeFolder,
@@ -20,7 +21,12 @@ from p2p_aios.node.api import (
     write_founder_folder,
     write_node_folder,
 )
-from p2p_aios.node.voting.restoring import COPY_BLOCKS_MAX, doubt_copy, has_had_journal
+from p2p_aios.node.voting.restoring import (
+    COPY_BLOCKS_MAX,
+    doubt_copy,
+    doubt_other_key,
+    has_had_journal,
+)
 from p2p_aios.store.journal import open_journal
 from p2p_aios.units import AIOS, ZERO_HASH
 from testnet.folder.creation import Wish, create
@@ -63,6 +69,17 @@ def test_a_new_key_has_an_unused_journal_until_its_data_is_wiped(make, tmp_path)
     shutil.rmtree(folder / "data")
     assert records_at_start(folder) == []
     assert has_had_journal(folder / "data")
+
+
+@pytest.mark.parametrize("make", [init, found, create_testnet])
+def test_an_unused_journal_vouches_only_for_its_own_key(make, tmp_path):
+    folder = make(tmp_path / "node")
+    key = load_keystore(folder / "validator.pem", None)
+    with closing(open_journal(folder / "data" / "journal")) as journal:
+        doubt_other_key(journal, folder / "data", ZERO_HASH, key.address)
+        assert [*journal.replay()] == [UNUSED]
+        doubt_other_key(journal, folder / "data", ZERO_HASH, generate_key().address)
+        assert [*journal.replay()] == [UNUSED, Restored()]
 
 
 def test_an_observer_has_no_journal(tmp_path):
