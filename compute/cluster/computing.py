@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from p2p_aios import __version__
 from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.system.children import share_source
 from p2p_aios.types.gateway import Answered, Failure, WorkRequest, error_of, failure_of
 
 COMPUTED_AT_ONCE: Final = 3
@@ -49,6 +50,9 @@ def no_result(timeout_s: float) -> Unavailable:
 
 class ComputingActor:
     """Holds nothing between requests."""
+
+    def __init__(self) -> None:
+        share_source()  # During an upgrade, its raylet has another version than its node.
 
     def compute(self, order: bytes, *inputs: bytes) -> bytes:
         """Errors travel as data, because Ray wraps exceptions in its own."""

@@ -5,16 +5,11 @@ actor. By default, Ray lets the workers of a driver import modules from the driv
 first. The workers of AIOS import only installed modules. Importing this module imports ray.
 """
 
-from pathlib import Path
-from typing import Final
-
 import ray
 from ray.job_config import JobConfig
 
 from compute.cluster.environment import NAMESPACE, is_closed_start
-
-SOURCE: Final = Path(__file__).parents[2]
-"""The folder with the packages of AIOS."""
+from p2p_aios.system.children import SOURCE
 
 
 class InstalledOnly(JobConfig):  # type: ignore[misc]

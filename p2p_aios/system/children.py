@@ -31,6 +31,8 @@ them. They open the operator's keys and node."""
 NEEDED: Final = ("PYTHONHOME", "PYTHONPATH", "LD_LIBRARY_PATH")
 """Without them, some installations cannot start Python."""
 
+SOURCE: Final = Path(__file__).parents[2]
+"""The folder with the packages of AIOS."""
 PYTHON: Final = (sys.executable, "-P")
 """This interpreter, without imports from the working folder."""
 
@@ -51,8 +53,15 @@ def child_environment(base: Mapping[str, str] | None = None) -> dict[str, str]:
                 kept[name] = os.pathsep.join(absolute)
     if "PYTHONPATH" in kept and find_clash(kept["PYTHONPATH"].split(os.pathsep)):
         # The child may need the user's other modules, so their folder stays, after our own.
-        kept["PYTHONPATH"] = f"{Path(__file__).parents[2]}{os.pathsep}{kept['PYTHONPATH']}"
+        kept["PYTHONPATH"] = f"{SOURCE}{os.pathsep}{kept['PYTHONPATH']}"
     return kept | {"PYTHONSAFEPATH": "1"}
+
+
+def share_source() -> None:
+    """Let all later children import AIOS from where this process has, whatever is installed."""
+    folders = [folder for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep) if folder]
+    if folders[:1] != [str(SOURCE)] and not SOURCE.is_relative_to(sys.prefix):
+        os.environ["PYTHONPATH"] = os.pathsep.join([str(SOURCE), *folders])
 
 
 def public_environment() -> dict[str, str]:

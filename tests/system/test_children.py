@@ -152,3 +152,19 @@ def test_the_environment_names_no_relative_place() -> None:
         "PYTHONSAFEPATH": "1",
     }
     assert python_command("a.b", 1) == (sys.executable, "-P", "-m", "a.b", "1")
+
+
+def test_the_children_of_an_actor_get_its_source_and_not_the_installed_one(tmp_path: Path) -> None:
+    """As when a node is upgraded before the Ray head on which its actors run."""
+    for package in ("p2p_aios", "compute"):
+        (tmp_path / package).symlink_to(ROOT / package)
+    program = f"""
+import subprocess, sys
+sys.path.insert(0, {str(tmp_path)!r})
+from compute.cluster.computing import ComputingActor
+from p2p_aios.system.children import PYTHON, bare_environment
+ComputingActor()
+subprocess.run([*PYTHON, "-c", "import compute; print(compute.__file__)"], env=bare_environment())
+"""
+    done = subprocess.run([*PYTHON, "-c", program], capture_output=True, text=True, check=True)
+    assert done.stdout.strip() == str(tmp_path / "compute" / "__init__.py")
