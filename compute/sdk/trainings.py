@@ -285,9 +285,8 @@ class FileTraining:
             await self._require_ended(client, self._on_disk, "is public; finish it")
         if self._source.is_dir():
             self._warn(f"if {self._source} is a registered dataset, nothing checks its terms")
-        is_done = self._on_disk.read("fact", "written") and self._out.exists()
-        if self._on_disk.is_confidential and not (is_done or self._is_kept(self.plan)):
-            await self._take_earlier_plan(self._is_kept)
+        if self._on_disk.is_confidential and not self._is_kept(self.plan):
+            await self._take_earlier_plan(self._is_kept, _BEGUN_UNTYPED)
         own = self._confidential or ConfidentialTraining(self.plan, self._on_disk, self._warn)
         self._confidential = own
         return await own.quote(client, key.address, terms, price_only=price_only)
@@ -375,7 +374,7 @@ class FileTraining:
             self._trials.append(BoughtTrial(number, planned, id, training))
 
     async def _resume_legacy(self, client: Client, account: Address, terms: TrainingTerms) -> None:
-        """Take the plan of an earlier release, if that is paid for and its model is missing."""
+        """Take an earlier release's plan if that is paid for. A model of 0.13.1 is trained anew."""
         journal, (chain, _) = self._journal, await client.chain()
 
         def is_noted(plan: FitPlan) -> bool:
@@ -388,16 +387,18 @@ class FileTraining:
         earlier = (await find_trials(client, journal)).values()
         is_open = any(entry.signed for entry in journal.parts) or any(map(goes_on, earlier))
         if is_open or (earlier and not self._out.exists()):
-            await self._take_earlier_plan(is_noted)
+            await self._take_earlier_plan(is_noted, _BEGUN_UNTYPED, _BEGUN_EARLIER)
+        elif earlier:
+            await self._take_earlier_plan(is_noted, _BEGUN_UNTYPED)
 
     def _is_kept(self, plan: FitPlan) -> bool:
         """Whether the journal has this plan of a confidential training."""
         return all(self._on_disk.load_blob(it.work.recipe) for it in plan.trials)
 
-    async def _take_earlier_plan(self, is_begun: Callable[[FitPlan], bool]) -> None:
-        for note, make_plan in self._earlier_plans.items():
+    async def _take_earlier_plan(self, is_begun: Callable[[FitPlan], bool], *notes: str) -> None:
+        for note in filter(self._earlier_plans.__contains__, notes):
             with suppress(Invalid):  # That release would have refused these rows.
-                if is_begun(plan := await trio.to_thread.run_sync(make_plan)):
+                if is_begun(plan := await trio.to_thread.run_sync(self._earlier_plans[note])):
                     self.plan = replace(plan, warnings=(*plan.warnings, note))
                     self.notes.append(note)
                     return

@@ -32,6 +32,7 @@ from p2p_aios.frames.tables import BLOCK_ROWS, GivenTable, list_files
 from p2p_aios.frames.trainings import locate_model
 from p2p_aios.frames.wishes import JobWishes, name_columns, wrong_wish
 from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.types.engines import EngineSpec
 
 ChooseRows = Callable[[GivenTable, RowTask, ReadingOptions], ModelRows]
 
@@ -140,14 +141,10 @@ def _read_options(request: BatchRequest) -> tuple[str, ReadingOptions]:
 def _open_source(
     call: PythonCall, request: BatchRequest, task: RowTask, options: ReadingOptions, buyer: bytes
 ) -> _Source:
-    # Without the versions of the engine, so that a batch goes on after an upgrade.
-    spec, suffix = task.spec, task.suffixes[0]
-    base = schema.encode(spec.base) if spec.base else b""
-    job = buyer, task.name.encode(), base, spec.settings, *spec.blobs, schema.encode(options.table)
-    job = *job, *map(str.encode, options.columns)
+    suffix, find_folder = task.suffixes[0], partial(_find_folder, buyer, task, options)
     are_images = task.model.image is not None and isinstance(request.rows, list | tuple)
     if not are_images and (files := [*map(full_name, list_files(request.rows))]):
-        out = name_folder(*job, *map(os.fsencode, (options.text, *files))) / f"output{suffix}"
+        out = find_folder(*map(os.fsencode, (options.text, *files))) / f"output{suffix}"
         return _Source(files, out, options)
     table = call.open_table(request.rows)
     keeps_all = table.is_dataset and request.keep is None
@@ -158,12 +155,30 @@ def _open_source(
     needed = {*map(column_key, rows.needed)}
     if request.wishes.local:
         rows = replace(rows, needed=())  # Digests would take as long as a cheap model.
-    folder = name_folder(*job, rows.identity.columns, rows.identity.unordered)
+    folder = find_folder(rows.identity.columns, rows.identity.unordered)
     call.copy = copy = folder / f"input{suffix}"
     find_places(table, options.table.text)
     texts = tuple(name for name in options.table.text if column_key(name) in needed)
     options = replace(options, text="", keep=(), table=replace(options.table, text=texts))
     return _Source([str(copy)], folder / f"output{suffix}", options, table, rows, kept)
+
+
+def _find_folder(buyer: bytes, task: RowTask, options: ReadingOptions, *rows: bytes) -> Path:
+    """Name a batch's folder. One that an earlier release has begun with its form of the model goes
+    on there, until its results are returned."""
+
+    def name(spec: EngineSpec) -> Path:
+        # Without the versions of the engine, so that a batch goes on after an upgrade.
+        base = schema.encode(spec.base) if spec.base else b""
+        model = buyer, task.name.encode(), base, spec.settings, *spec.blobs
+        reading = schema.encode(options.table), *map(str.encode, options.columns)
+        return name_folder(*model, *reading, *rows)
+
+    if former := task.model.find_former():
+        folder = name(replace(task, model=former).spec)
+        if any(folder.glob("*.parts")) and not (folder / RETURNED).exists():
+            return folder
+    return name(task.spec)
 
 
 def _check_kept(task: RowTask, options: ReadingOptions, kept: list[str]) -> None:

@@ -17,7 +17,7 @@ import pyarrow.compute as pc
 from compute.export.api import as_table
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import default_name
-from p2p_aios.tables.times import find_frequency, with_periods
+from p2p_aios.tables.times import find_frequency, value_type, with_periods
 
 BLOCK_ROWS: Final = 8192
 """Rows that are in memory at once, as copies or as results for Ray."""
@@ -97,10 +97,10 @@ def as_column(cells: Any, errors: str = "surrogatepass") -> pa.ChunkedArray:
         return _print_cells(cells, errors)
     if is_arrow and find_frequency(column.type):
         return column
-    if isinstance(_value_type(column.type), pa.BaseExtensionType):
+    if isinstance(value_type(column.type), pa.BaseExtensionType):
         texts = pa.array([*map(str, cells)], pa.string(), mask=column.is_null().to_numpy())
         return pa.chunked_array([texts])
-    if _value_type(column.type) != pa.string_view():
+    if value_type(column.type) != pa.string_view():
         return column
     if pa.types.is_dictionary(column.type):
         return column.cast(pa.dictionary(column.type.index_type, pa.large_string()))
@@ -118,7 +118,7 @@ def as_cells(cells: Any) -> list[Any]:
 
 def has_strings(kind: pa.DataType) -> bool:
     """Tell whether a type of `as_column` is one of texts, in whatever layout."""
-    return _value_type(kind) in (pa.string(), pa.large_string())
+    return value_type(kind) in (pa.string(), pa.large_string())
 
 
 def _from_polars(cells: Any) -> Any:
@@ -134,10 +134,6 @@ def _print_cells(cells: Any, errors: str) -> pa.ChunkedArray:
     return pa.chunked_array([pa.array(texts, pa.binary())]).cast(
         options=pc.CastOptions(pa.string(), allow_invalid_utf8=True)
     )
-
-
-def _value_type(kind: pa.DataType) -> pa.DataType:
-    return kind.value_type if pa.types.is_dictionary(kind) else kind
 
 
 def _plain(cell: Any) -> Any:

@@ -1,8 +1,10 @@
 """An ONNX model travels with its batch, to the workers and validators that have opted in."""
 
+import os
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -20,12 +22,22 @@ from compute.sdk.batches import BatchTerms, DisputeOutcome
 from compute.sdk.buying.confidential import desk, draw
 from compute.sdk.buying.offers import require_opt_ins
 from compute.service.models import ServedModels
+from p2p_aios import jobs
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import GetOffers, get_offers
 from p2p_aios.sdk.transit import TransitCalls
 from p2p_aios.system.sandbox import callfilter
 from p2p_aios.types.pretrained import AllowedBases
-from tests.jobs.buying import account, alice, ask, check_run, patch_buyer, refusal, wait_until
+from tests.jobs.buying import (
+    account,
+    alice,
+    ask,
+    check_run,
+    interrupted,
+    patch_buyer,
+    refusal,
+    wait_until,
+)
 from tests.jobs.confidential import Purchase, terms_for
 from tests.jobs.network import job_network
 from tests.onnx_models.applying import save
@@ -154,6 +166,27 @@ def test_a_batch_of_an_uncorrected_model_is_not_bought_again_but_warns(net, name
     assert (purchase.spent, Path(purchase.out).read_bytes()) == (spent, output)
     assert purchase.has_told("began with AIOS 0.14")
     assert not purchase.has_told("exact pass")
+
+
+def test_python_finds_the_open_batch_of_an_uncorrected_model(net, capsys):
+    save(CODES, "open.onnx")
+    rows = {"code": [None, 1.0, None, 0.0]}
+    buy = partial(jobs.predict, rows, model="open.onnx", part_rows=2, max_cost=50)
+    task = choose_model("predict", "open.onnx")
+    former = replace(task, model=task.model.find_former())
+    calls = Path(os.environ["AIOS_HOME"], "calls")
+    earlier = {*calls.glob("*")}
+    with net.working(batches=accepting(1)):
+        with (
+            patch("p2p_aios.frames.batches.choose_model", return_value=former),
+            interrupted(lambda part: part.is_fetched),
+            pytest.raises(KeyboardInterrupt),
+        ):
+            buy()
+        assert buy().num_rows == 4
+        assert "began with AIOS 0.14" in capsys.readouterr().err
+        assert len({*calls.glob("*")} - earlier) == 1
+        assert buy() == jobs.predict(rows, model="open.onnx", local=True)
 
 
 def test_a_callers_name_never_opens_a_path_of_the_node(tmp_path, monkeypatch):

@@ -1,7 +1,9 @@
 """Typed columns on a network, and work that release 0.14.0 began without their types."""
 
+import re
 import shutil
 from functools import partial
+from pathlib import Path
 from unittest.mock import patch
 
 import numpy as np
@@ -45,7 +47,7 @@ def test_workers_give_the_typed_results_of_a_local_run(aios, confidential):
     aios("verify", "job", f"out-{file}", "--all")
 
 
-def test_an_open_batch_goes_on_as_it_began(net):
+def test_an_open_batch_goes_on_as_it_began(net, capsys):
     with patch("compute.sdk.trainings.plan_training", partial(plan_training, reads_types=False)):
         model = jobs.train(ROWS, **LINEAR, local=True, out="ticks")
     NEW.to_parquet("begun.parquet")
@@ -61,6 +63,9 @@ def test_an_open_batch_goes_on_as_it_began(net):
     assert account(net).nonce == before.nonce + 3
     assert result["code"].to_pylist() == [1.1, 2.5, None] * 2
     assert {*result["prediction"].to_pylist()} <= {"true", "false"}
+    advice = re.search(r"can lose their types.* delete (.*) when", capsys.readouterr().err)
+    Path(advice[1]).unlink()
+    assert buy()["code"].to_pylist() == NEW.code.tolist()
 
 
 @pytest.mark.usefixtures("partner")
@@ -70,8 +75,9 @@ def test_a_paid_training_goes_on_as_it_began(net, capsys, confidential):
     options = LINEAR | {"quiet": False, "out": out, "max_cost": 500, "confidential": confidential}
     with patch("compute.sdk.trainings.plan_training", partial(plan_training, reads_types=False)):
         first = jobs.train(ROWS, **options)
-    shutil.rmtree(out)
     before = account(net)
+    assert jobs.train(ROWS, **options, overwrite=True).features == first.features
+    shutil.rmtree(out)
     assert jobs.train(ROWS, **options).features == first.features
     assert account(net).nonce == before.nonce
     assert "AIOS 0.14.0 has ordered this training" in capsys.readouterr().err

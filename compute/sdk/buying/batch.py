@@ -52,6 +52,7 @@ from compute.sdk.buying.rows import RowSpool
 from compute.sdk.buying.versions import (
     bring_folder,
     describe_fallback,
+    describe_lost_types,
     find_offered,
     has_ended,
     list_begun,
@@ -360,6 +361,7 @@ class FileBatch:
             if self._is_in_journal(chain):
                 if difference := describe_fallback(self._wanted, task):
                     self._warn(f"{difference}: it has begun so")
+                self._warn(*describe_lost_types(task, journal, self._file, self._record.options))
                 return True
         if has_ended(journal):
             return False

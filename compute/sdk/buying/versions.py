@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 import trio
 
-from compute.batch.api import ReadingOptions, RequestReader, RowTask
+from compute.batch.api import ReadingOptions, RequestReader, RowTask, TableTask
 from compute.images.formats import ReaderVersion, installed_version
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.offers import explain_engine
@@ -45,6 +45,20 @@ def choose_rules(
     images = ReaderVersion(int(journal.read("fact", "reader") or ReaderVersion.FIRST))
     requests = RequestReader(int(journal.read("fact", "request_reader") or RequestReader.FIRST))
     return replace(task, image_reader=images if has_images else None, request_reader=requests)
+
+
+def describe_lost_types(
+    task: RowTask, journal: PartJournal, file: Path, options: ReadingOptions
+) -> list[str]:
+    """Warn if the batch of this journal has begun without the types that its input needs."""
+    begun = int(journal.read("fact", "request_reader") or RequestReader.FIRST)
+    if begun >= RequestReader.THIRD or not isinstance(task, TableTask):
+        return []
+    note = (
+        "an earlier release has begun this batch, so its label and its kept columns can lose their "
+        f"types. To buy it anew with them, delete {journal.path} when it has ended"
+    )
+    return [note] if task.needs_types(file, options) else []
 
 
 def note_rules(journal: PartJournal, task: RowTask) -> None:
