@@ -83,6 +83,8 @@ def old_buyer(old):
 
     aios(FOUNDER, "network invite college --role researcher -o college.invite")
     run("init --invite college.invite")
+    for name in ("forest.csv", "folder.jsonl"):  # So that its worker finds the kernels compiled.
+        run(f"job run {BATCHES[name]} --local -o local/{name}")
     return run
 
 
