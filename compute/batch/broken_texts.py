@@ -1,23 +1,29 @@
-"""Finds the cells of a typed table whose text is no Unicode, such as one with half an emoji.
+"""Finds the cells of Parquet, Arrow or JSON whose text is no Unicode, as with half an emoji.
 
 Such a cell becomes empty, and an added column names it. So it fails only its own row, and only in
 a job that reads or keeps its column.
 """
 
-from collections.abc import Collection
+import json
+import re
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from p2p_aios.errors import require
 from p2p_aios.tables.names import column_key
 
 BROKEN_TEXTS: Final = " broken texts"
 """The added column, with a list of `column_key`s for each row. Only parts with such a cell have it.
 The names of a file's own columns never begin with a blank."""
+_DECODER: Final = json.JSONDecoder()
+_NEXT_KEY: Final = re.compile(r'\s*[{,]\s*(?=")')
+_COLON: Final = re.compile(r"\s*:\s*")
 _BYTES_OF: Final = {
     pa.string(): pa.binary(),
     pa.large_string(): pa.large_binary(),
@@ -40,7 +46,32 @@ def mark_broken_texts(part: pa.Table) -> pa.Table:
                 keys[row].append(column_key(name))
         part = part.set_column(place, name, pa.array(texts, pa.string()))
     part.validate(full=True)
+    return with_marks(part, keys)
+
+
+def with_marks(part: pa.Table, keys: Sequence[Sequence[str]]) -> pa.Table:
+    """Add the column that names the broken cells of each row."""
     return part.append_column(BROKEN_TEXTS, pa.array(keys, pa.list_(pa.string())))
+
+
+def mend_line(line: bytes) -> tuple[bytes, list[str]]:
+    """Empty the values of a line of JSON that have half a surrogate pair, and list their keys.
+
+    Any other line stays as it is, also a malformed one.
+    """
+    if b"\\ud" not in line.lower():
+        return line, []
+    try:
+        text = line.decode().strip()
+        spans = [*_list_values(text)]
+    except (ValueError, RecursionError):
+        return line, []
+    keys = []
+    for key, value, start, end in reversed(spans):
+        if not _is_unicode(value):
+            text = f"{text[:start]}null{text[end:]}"
+            keys.append(key)
+    return (text.encode(), [*map(column_key, keys)]) if keys else (line, [])
 
 
 def find_broken_texts(part: pa.Table, names: Collection[str]) -> NDArray[np.bool_]:
@@ -51,6 +82,30 @@ def find_broken_texts(part: pa.Table, names: Collection[str]) -> NDArray[np.bool
         is_wanted = pc.is_in(keys.flatten(), pa.array(map(column_key, names), pa.string()))
         is_broken[pc.list_parent_indices(keys).filter(is_wanted).to_numpy()] = True
     return is_broken
+
+
+def _list_values(text: str) -> Iterator[tuple[str, Any, int, int]]:
+    """The members of an object, each with the place of its value, so that others keep their digits.
+
+    Raises ValueError, also for a key that is no Unicode.
+    """
+    if not isinstance(json.loads(text), dict):
+        raise ValueError("it is no object")
+    end = 0
+    while found := _NEXT_KEY.match(text, end):
+        key, end = _DECODER.raw_decode(text, found.end())
+        key.encode()
+        start = require(_COLON.match(text, end), "the object is valid").end()
+        value, end = _DECODER.raw_decode(text, start)
+        yield key, value, start, end
+
+
+def _is_unicode(value: Any) -> bool:
+    try:
+        json.dumps(value, ensure_ascii=False).encode()
+    except UnicodeEncodeError:
+        return False
+    return True
 
 
 def _read_bytes(column: pa.Array) -> list[bytes | None] | None:

@@ -33,7 +33,7 @@ from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
 from compute.batch.shard_files import has_shards, list_shards
 from compute.batch.shards import list_row_folders, open_cells, require_columns
-from compute.batch.table_parts import BROKEN, open_marked
+from compute.batch.table_parts import BROKEN, has_broken_json, open_marked
 from compute.exact.pixels import Pixels
 from compute.export.image_rows import FILE_COLUMN, ImageReader, ImageUse, find_paths, named_images
 from compute.features.api import TableColumns, is_read_by_type, naming_cell
@@ -228,15 +228,21 @@ class TableInput:
 def has_types_to_keep(path: Path, options: ReadingOptions) -> bool:
     """Tell whether `TablePurpose.reads_types` may change an output. Raises as `open_marked`."""
     if has_shards(path):
-        endings = {unpacked_name(it.name).suffix.lower() for it in list_shards(path).files}
-        return not endings <= {".csv", ".tsv", *(() if options.keep else (".json", ".jsonl"))}
+        for shard in list_shards(path).files:
+            ending = unpacked_name(shard.name).suffix.lower()
+            if ending in (".json", ".jsonl") and not options.keep:
+                if has_broken_json(Path(shard.place), options.table):
+                    return True
+            elif ending not in (".csv", ".tsv"):
+                return True
+        return False
     if path.is_dir():
         return (path / MANIFEST).exists()
     with open_marked(path, options.table, [], TablePurpose()) as table:
         if table.is_written or options.keep:
             return not table.is_written
         first = next(table.read(), pa.table({}))
-    return any(map(is_read_by_type, first.schema.types))
+    return any(map(is_read_by_type, first.schema.types)) or has_broken_json(path, options.table)
 
 
 def _encode_images(reader: ImageReader, encode: _EncodePixels, cells: Iterable[str]) -> _Asked:

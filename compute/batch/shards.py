@@ -240,7 +240,8 @@ class _JoinedShards:
         if self._rows[number] and not sound:
             raise faults.malformed(path, "none of its lines is a row of a table")
         self._columns.with_gaps |= {name for name, count in filled.items() if count < sound}
-        if filled or sound:
+        # Without rows, only CSV counts: its one row may have been taken for the header.
+        if sound or (filled and cells.is_written):
             self._columns.layouts.setdefault((frozenset(filled), is_json), shard.name)
 
     @contextmanager

@@ -3,7 +3,7 @@
 import json
 from codecs import BOM_UTF8
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -12,8 +12,9 @@ from typing import Final
 import numpy as np
 import pyarrow as pa
 
-from compute.batch.broken_texts import mark_broken_texts
+from compute.batch.broken_texts import mark_broken_texts, mend_line, with_marks
 from compute.batch.progress import tell_share
+from p2p_aios.errors import AiosError
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.codebooks import merge_unknown
 from p2p_aios.tables.csv_format import CsvFormat
@@ -105,7 +106,8 @@ def open_marked(
             are_named = all(name != default_name(number) for number, name in enumerate(names))
             yield replace(written, names=names) if are_named else written
         elif form == "jsonl":
-            yield table(partial(_mend_json, open_json(file, options, notes), options, keeps_apart))
+            read = partial(_read_json, path, open_json(file, options, notes), options, purpose)
+            yield UntypedTable(path, read, replace(options, separator=""), keeps_apart=keeps_apart)
         elif form == "parquet":
             read = partial(_read_parquet, path, file, options, purpose)
             yield UntypedTable(path, read, replace(options, separator=""), keeps_apart=keeps_apart)
@@ -163,16 +165,32 @@ def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:
         tell_share(end / max(1, records.end))
 
 
-def _mend_json(
-    records: LineFile[JsonLines], options: TableOptions, keeps_apart: bool
-) -> _MarkedParts:
+def _read_json(
+    path: Path, records: LineFile[JsonLines], options: TableOptions, purpose: TablePurpose
+) -> Iterator[pa.Table]:
+    """Without `reads_types`, a broken text counts as a broken line, as in release 0.14.0."""
     for start, end in records.ranges():
         lines = [*filter(bytes.strip, records.read(start, end).splitlines())]
+        mended = [mend_line(line) if purpose.reads_types else (line, []) for line in lines]
+        lines, keys = [line for line, _ in mended], [own for _, own in mended]
         broken = [row for row, line in enumerate(lines) if not _is_object(line)]
         for row in broken:
             lines[row] = b"{}"
-        yield parse_json(records, start, b"\n".join(lines), options, keeps_apart), broken
+        part = parse_json(records, start, b"\n".join(lines), options, purpose.keeps_apart)
+        marked = next(_typed_rows(path, options, iter([(part, broken)])))
+        yield with_marks(marked, keys) if any(keys) else marked
         tell_share(end / max(1, records.end))
+
+
+def has_broken_json(path: Path, options: TableOptions) -> bool:
+    """Tell whether a file of JSON has a text that is no Unicode. Reading it tells other faults."""
+    with suppress(AiosError, OSError), open_plain(path, options, []) as (file, form):
+        if form == "jsonl":
+            records = open_json(file, options, [])
+            pieces = (records.read(start, end) for start, end in records.ranges())
+            suspects = (piece for piece in pieces if b"\\ud" in piece.lower())
+            return any(mend_line(line)[1] for piece in suspects for line in piece.splitlines())
+    return False
 
 
 def mark_typed(

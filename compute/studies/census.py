@@ -101,12 +101,16 @@ def _mark_kind(column: str, rows: SiteRows) -> int:
 
 
 def _add_types(study: StudyFacts, counted: Sequence[str], codes: Sequence[int]) -> StudyFacts:
-    """Note the types of the columns, and warn if only some sites give their times a zone."""
+    """Note the types of the columns. Name the unit of durations, and zones that some sites lack."""
     types = {}
     for place, name in enumerate(counted):
         numbers = [code // _TYPED for code in codes[place :: len(counted)]]
         if known := [kind for kind in ColumnType if kind in numbers]:
             types[column_key(name)] = known[0]
+        if ColumnType.DURATION in known:
+            study.warnings.append(
+                f"Column {in_quotes(name)} has durations, which count as seconds."
+            )
         own = zip(study.sites, study.kinds[name], numbers, strict=True)
         local = [site for site, kind, number in own if kind == "date" and not number]
         if ColumnType.ZONED in known and local:

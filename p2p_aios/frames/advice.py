@@ -16,6 +16,7 @@ READING: Final = {
     "no_quotes": "reading=TableOptions(quotes=False)",
 }
 """The keywords for the flags that say how a table is read."""
+_DECIMAL: Final = re.compile(r"--decimal ([.,])")
 _FLAG: Final = re.compile(r"`[^`]*`|(?<!\w)'[^']*'|(?<![^\s(])--([a-z]+(?:-[a-z]+)*)")
 """Commands and quoted names match too, so that nothing inside them does."""
 
@@ -27,6 +28,7 @@ def name_keywords(message: str, keywords: Mapping[str, str]) -> str:
         keyword = keywords.get((flag[1] or "").replace("-", "_"))
         return f"`{keyword}`" if keyword else flag[0]
 
+    message = _DECIMAL.sub(r"`reading=TableOptions(decimal='\1')`", message)
     return _FLAG.sub(respell, AS_TEXT_ADVICE.sub(_keep_as_text, message))
 
 

@@ -123,6 +123,8 @@ def _read_options(options: Mapping[str, Any], wishes: JobWishes) -> FitOptions:
         else:
             given[name] = tuple(numbers.tolist()) if name == "hidden" else numbers.item()
     texts = tuple(dict.fromkeys([*wishes.reading.text, *name_columns(given.get("text"))]))
+    if given.get("model") in ("trees", "linear"):  # They read no words, so it keeps codes apart.
+        given.pop("text", None)
     return FitOptions(**given, reading=replace(wishes.reading, text=texts))
 
 

@@ -1,5 +1,6 @@
 """Reads Parquet files in parts: ranges of their row groups."""
 
+from base64 import b64decode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import chain
@@ -11,6 +12,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from p2p_aios.tables.faults import check_columns, check_loaded, malformed
+from p2p_aios.tables.times import mark_durations
 from p2p_aios.tables.unpacking import PlainFile
 from p2p_aios.tables.wide_integers import narrow_metadata, spell_wide
 
@@ -85,16 +87,26 @@ class ParquetParts:
 
         validate: gives what is made of a part, and raises ArrowInvalid if that is damaged.
         """
-        yield validate(self.schema.empty_table())
+        written = self._read_written_schema()
+        yield validate(mark_durations(self.schema.empty_table(), written))
         sample = self.sample()
         rows = 1 + STREAMED_BYTES * len(sample) // (1 + sample.nbytes + 8 * prod(sample.shape))
         with self._open(**_BY_PAGES) as parquet:
             for batch in parquet.iter_batches(rows, use_threads=False):
-                yield validate(spell_wide(pa.Table.from_batches([batch]), self._wide))
+                part = spell_wide(pa.Table.from_batches([batch]), self._wide)
+                yield validate(mark_durations(part, written))
 
     def load(self) -> pa.Table:
         """All rows. Raises as `check_loaded`."""
-        return self.read(None, None)
+        return mark_durations(self.read(None, None), self._read_written_schema())
+
+    def _read_written_schema(self) -> pa.Schema:
+        """The types that the writer had, if it was one of Arrow's."""
+        stored = (self._metadata.metadata or {}).get(b"ARROW:schema", b"")
+        try:
+            return pa.ipc.read_schema(pa.py_buffer(b64decode(stored)))
+        except (ValueError, OSError, pa.ArrowException):
+            return pa.schema([])
 
     def _check_size(self, groups: range) -> None:
         size = sum(self._metadata.row_group(group).total_byte_size for group in groups)

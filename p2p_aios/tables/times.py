@@ -21,6 +21,7 @@ _SECONDS_MAX: Final = 9e12
 """As many microseconds still fit into 64 bits."""
 _PERIOD: Final = "pandas.period"
 _TYPE_NAME, _TYPE_SETTINGS = b"ARROW:extension:name", b"ARROW:extension:metadata"
+_UNIT: Final = b"aios:unit"
 _FREQUENCY: Final = re.compile(r"\d*([A-Za-z]+)(?:-([A-Z]{3}))?")
 _FORMER_STEPS: Final = {"A": "Y", "H": "h", "T": "min", "S": "s", "L": "ms", "U": "us", "N": "ns"}
 """As pandas wrote them before version 2.2."""
@@ -59,13 +60,31 @@ class PeriodType(pa.ExtensionType):  # type: ignore[misc]
 
 
 def with_periods(table: pa.Table) -> pa.Table:
-    """Give periods their type. Without pandas, Arrow leaves it in the metadata of a column."""
+    """Give periods their type. Without pandas, Arrow leaves it in the metadata of a column.
+
+    The durations that `mark_durations` has found get theirs, too.
+    """
     for place, head in enumerate(table.schema):
         marks = head.metadata or {}
         if head.type == pa.int64() and marks.get(_TYPE_NAME) == _PERIOD.encode():
             kind = PeriodType(marks.get(_TYPE_SETTINGS, b""))
             if find_frequency(kind):
                 table = table.set_column(place, head.name, kind.wrap_array(table.column(place)))
+        elif head.type == pa.int64() and (unit := marks.get(_UNIT, b"").decode()) in UNIT_DIGITS:
+            table = table.set_column(place, head.name, table.column(place).cast(pa.duration(unit)))
+    return table
+
+
+def mark_durations(table: pa.Table, written: pa.Schema) -> pa.Table:
+    """Note the unit of categorical durations, which Arrow reads from Parquet as bare integers.
+
+    written: the schema that the file's writer has stored.
+    """
+    for place, (head, stored) in enumerate(zip(table.schema, written, strict=False)):
+        kind = value_type(stored.type)
+        if head.name == stored.name and head.type == pa.int64() and pa.types.is_duration(kind):
+            marked = head.with_metadata({_UNIT: kind.unit})
+            table = table.set_column(place, marked, table.column(place))
     return table
 
 

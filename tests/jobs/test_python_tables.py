@@ -284,6 +284,34 @@ def test_the_advice_to_keep_codes_apart_works_as_it_is_written(name, capsys):
     assert command("predict", "codes.csv", "--model", "codes")["prediction"] == predicted
 
 
+def test_text_keeps_codes_apart_for_a_model_that_reads_no_words():
+    rows = {"code": ["1.1", "1.10"] * 60, "y": ["a", "b"] * 60}
+    model = jobs.train(rows, label="y", model="linear", text="code", local=True)
+    assert [*model.predict(rows)] == rows["y"]
+
+
+@pytest.mark.parametrize("unit", ["s", "ms", "ns"])
+def test_categorical_durations_count_as_seconds(unit):
+    seconds = np.arange(1, 121) * 30
+    rows = pd.DataFrame({"wait": pd.to_timedelta(seconds, unit="s"), "y": 2.5 * seconds})
+    coded = rows.assign(wait=pd.Categorical(rows.wait.dt.as_unit(unit)))
+    coded.to_parquet("coded.parquet")
+    settings = {"label": "y", "model": "linear", "local": True}
+    model = jobs.train(rows, **settings)
+    wanted = jobs.predict(rows, model=model, local=True)["prediction"].tolist()
+    for given in coded, "coded.parquet":
+        assert [*jobs.train(given, **settings).parameters] == [*model.parameters]
+        result = pa.table(jobs.predict(given, model=model, local=True))
+        assert result["prediction"].to_pylist() == wanted
+    kept = jobs.predict("coded.parquet", model=model, keep="wait", local=True)["wait"]
+    assert kept.to_pandas().tolist() == rows.wait.tolist()
+
+
+def test_the_advice_on_a_decimal_mark_names_the_mark():
+    point, comma = (f"`reading=TableOptions(decimal='{mark}')`" for mark in ".,")
+    assert reword("say --decimal . or --decimal ,, or") == f"say {point} or {comma}, or"
+
+
 def test_the_keyword_text_is_advised_only_for_the_column_that_a_model_reads():
     keyword = "`reading=TableOptions(text=('id',))`"
     assert reword("to keep them apart, say --text id") == f"to keep them apart, say {keyword}"

@@ -91,6 +91,7 @@ def test_a_regression_counts_seconds_in_every_unit(tmp_path):
     sites = write_sites(tmp_path)
     result = run_on_files(sites, "regress", formula="cost ~ wait")
     assert frame_of(result, "coefficients").estimate[1] == pytest.approx(7.2 / 3600, rel=1e-3)
+    assert "'wait' has durations, which count as seconds" in str(result.warnings)
     with pytest.raises(Invalid, match="cells that are no numbers"):
         run_on_files(sites, "regress", 3, formula="cost ~ wait")
 

@@ -133,7 +133,7 @@ def test_a_bad_cell_or_line_spoils_no_other_row(tmp_path, document):
         (
             "a.jsonl",
             '{"text":1}\n{"te\n{}\n{"text":"\\ud800"}',
-            ["1", "row_malformed", "text_blank", "row_malformed"],
+            ["1", "row_malformed", "text_blank", "text_malformed"],
         ),
         ("a.jsonl", "[]\n" * 50 + '{"text":"a"}', [*["row_malformed"] * 50, "a"]),
         ("a.csv", f"text\n{'a' * ROW_BYTES_MAX}\nb", ["question_too_large", "b"]),

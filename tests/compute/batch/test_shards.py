@@ -278,6 +278,26 @@ def test_a_broken_text_fails_its_own_row_if_its_column_is_needed(bert, name, is_
         assert errors(f"in/{name}") == ["", "text_malformed", ""]
 
 
+@pytest.mark.parametrize("source", ["in", "in/1.jsonl"])
+def test_a_broken_text_in_json_fails_its_own_row_if_its_key_is_needed(bert, source):
+    def read(*keep):
+        rows = [*map(json.loads, run(source, bert, *keep)[0].splitlines())]
+        assert not differences()
+        return rows, [(row["error"] or "").partition(":")[0] for row in rows]
+
+    first = r'{"text" : "ok \ud83d\ude00", "note": ["a\ud83d"], "id": 12345678901234567890123}'
+    put({"1.jsonl": first + "\n" + r'{"text":"half \uD83D","id":2}'})
+    assert read()[1] == ["", "text_malformed"]
+    assert read("note")[1] == ["text_malformed"] * 2
+    assert str(read("id")[0][0]["id"]) == "12345678901234567890123"
+
+
+def test_a_typed_shard_without_rows_needs_no_column(bert):
+    put({"1.csv": ONE})
+    pq.write_table(pa.table({"other": pa.array([], pa.int64())}), "in/2.parquet")
+    assert kept("in", bert) == [1]
+
+
 def test_an_input_that_would_give_other_rows_is_refused(bert):
     put({"a/1.csv": ONE, "b/1.csv": ONE, "b/_delta_log/0.json": "{}", "c/_SUCCESS": ""})
     put({"d/1.csv": "", "e/1.csv": ONE})
