@@ -8,23 +8,32 @@ import logging
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from compute.contributor.enrolment import name_cluster
 from p2p_aios.errors import Unavailable
 
-if TYPE_CHECKING:
-    from compute.contributor.standalone.own_cluster import OwnCluster
-
 PROBATION_S: Final = 5.0
 PROBATION_S_MAX: Final = 600.0
 """A Ray that fails again within this time must then run for a while before it gets work, twice as
 long each time. Otherwise it would spoil parts, and pay for two reports, without end."""
 
-ClusterFollower = Callable[["OwnCluster", Unavailable | None], None]
+
+@dataclass(frozen=True, slots=True)
+class OwnCluster:
+    """A Ray cluster to which this machine belongs."""
+
+    address: str
+    """host:port of its head."""
+    token_file: Path | None = None
+    """None: the token that Ray itself would take, if the cluster needs one."""
+
+
+ClusterFollower = Callable[[OwnCluster, Unavailable | None], None]
 """Gets the cluster, and why it is down."""
 
 log = logging.getLogger(__name__)
@@ -33,7 +42,7 @@ log = logging.getLogger(__name__)
 class ClusterState:
     """Only for the Trio thread of the worker that holds `folder`."""
 
-    def __init__(self, folder: Path, cluster: "OwnCluster") -> None:
+    def __init__(self, folder: Path, cluster: OwnCluster) -> None:
         self.cluster = cluster
         self.outage: Unavailable | None = None
         """Why Ray is down. None while it runs, and during its first start."""
@@ -60,7 +69,7 @@ class ClusterState:
             self._probation_s = longer_s if is_again else 0.0
         self._change(self.cluster, outage)
 
-    def note_up(self, cluster: "OwnCluster") -> None:
+    def note_up(self, cluster: OwnCluster) -> None:
         if self.outage is None and cluster == self.cluster:
             return
         if self.outage is not None:
@@ -79,7 +88,7 @@ class ClusterState:
             finally:
                 self._scopes.remove(scope)
 
-    def _change(self, cluster: "OwnCluster", outage: Unavailable | None) -> None:
+    def _change(self, cluster: OwnCluster, outage: Unavailable | None) -> None:
         self.cluster, self.outage = cluster, outage
         for follower in self._followers:
             follower(cluster, outage)

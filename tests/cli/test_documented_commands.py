@@ -36,6 +36,7 @@ INTERNAL = {
 }
 """Variables by which our processes know their own children."""
 OF_DOCKER = {"--build-arg", "--shm-size", "--stop-timeout", "--volumes"}
+OF_CURL = {"--noproxy"}
 OF_TESTS = {
     "AIOS_RELEASES",
     "AIOS_TEST_TIMES",
@@ -233,7 +234,8 @@ def test_documented_options_exist(page: Path) -> None:
     """Those that stand alone in the prose, as in: `--json` makes every command print JSON."""
     text = page.read_text()
     told = {word for span in spans_in(text) for word in span.split() if word.startswith("--")}
-    assert {option.partition("=")[0] for option in told} - all_options() <= OF_TESTS | OF_DOCKER
+    of_others = OF_TESTS | OF_DOCKER | OF_CURL
+    assert {option.partition("=")[0] for option in told} - all_options() <= of_others
     assert told or not shown(page).startswith("docs/reference/commands")
 
 

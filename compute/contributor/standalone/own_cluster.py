@@ -10,41 +10,29 @@ import pickle
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, closing, suppress
-from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 from multiprocessing.connection import Connection
 from pathlib import Path
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import cloudpickle
 import trio
 
 from compute.cluster.environment import is_listening
 from compute.cluster.joining import join_cluster
+from compute.contributor.cluster_state import ClusterState
+from compute.contributor.cluster_state import OwnCluster as OwnCluster
 from compute.contributor.piped_child import POLL_S, PipedChild
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.types.gateway import error_of, failure_of
-
-if TYPE_CHECKING:
-    from compute.contributor.cluster_state import ClusterState
 
 JOINING_S_MAX: Final = 90.0
 WINDOW_CALLS: Final = 16
 """The most calls of one `map` that are on the cluster at once."""
 
 T = TypeVar("T")
-
-
-@dataclass(frozen=True, slots=True)
-class OwnCluster:
-    """A Ray cluster to which this machine belongs."""
-
-    address: str
-    """host:port of its head."""
-    token_file: Path | None = None
-    """None: the token that Ray itself would take, if the cluster needs one."""
 
 
 class ClusterRunner:
@@ -117,7 +105,7 @@ class ClusterRunner:
 
 
 @asynccontextmanager
-async def open_runner(state: "ClusterState", device: str) -> AsyncIterator[ClusterRunner]:
+async def open_runner(state: ClusterState, device: str) -> AsyncIterator[ClusterRunner]:
     """Raises Unavailable: `head_unreachable`, `ray_token_missing`, `ray_failed`."""
     with closing(ClusterRunner(state.cluster, device)) as runner:
         state.add_follower(runner.follow)

@@ -1,1 +1,4 @@
-"""A neural network by federated averaging: `settings`, `inputs`, `planned`, `network`, `report`."""
+"""A neural network by federated averaging.
+
+Read `options`, `settings`, `inputs`, `planned`, `network`, `algorithm` and `report`, in this order.
+"""

@@ -1,1 +1,4 @@
-"""Linear, logistic and Poisson regression, built of `compute.studies.regression`."""
+"""Linear, logistic and Poisson regression, built of `compute.studies.regression`.
+
+Read `options`, `settings`, `algorithm`, `preparing`, `fitting`, `measures` and `report`.
+"""
