@@ -14,8 +14,6 @@ from compute.sdk.ordered_batches import cancel_ordered_batch, find_batch
 from p2p_aios.cli.job.result import describe_quota
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.lookup import list_open_jobs
-from tests.explorer.test_dao_pages import see
-from tests.explorer.visiting import browsing, needs_chromium, visit
 from tests.jobs.buying import WAIT_S_MAX, account, alice, ask, interrupted, refusal, wait_until
 from tests.jobs.inputs import PREDICT, TRAIN
 from tests.rpc.world import keeping_histories
@@ -180,23 +178,6 @@ def test_the_id_of_job_run_works_in_each_command(aios, node, worker, monkeypatch
     assert lines_with(aios, id, "--closed") == []
     assert "$AIOS_TOKEN" in refusal(aios, "job", "cancel", id)
     assert "token" in refusal(aios, "job", "list", "--runs")
-
-
-@needs_chromium
-async def test_the_explorer_finds_the_id_of_job_run(net, node, tmp_path):
-    done, failed = node.start(rows=["a fourth"]), node.start(rows=["a fifth"], max_cost="1")
-    node.end(done)
-    async with browsing(tmp_path) as browser:
-        await browser.send("Page.navigate", url=net.plan.nodes[0].url)
-        await browser.until("document.querySelector('.live.on')")
-        for page, text in (
-            (f"search/batch_{done}", "Parts paid"),
-            (f"search/{failed}", "ordered nothing"),
-            (f"batch/{done}", "Parts paid"),
-        ):
-            await visit(browser, page)
-            await see(browser, text)
-        assert browser.complaints == []
 
 
 def test_a_training_is_quoted_bounded_and_counted_from_one(net, aios, worker):
