@@ -57,6 +57,7 @@ def test_a_record_names_the_new_rules_only_if_they_matter(model, tmp_path, text,
 def test_only_the_first_rules_change_a_text(model, tmp_path):
     (source := tmp_path / "requests.jsonl").write_bytes(request("a", input=" e\u0301\n"))
     chosen = choose_model("embed", model)
-    for reader, sent in zip(RequestReader, ("\u00e9", " e\u0301\n"), strict=True):
+    for reader in RequestReader:
+        sent = "\u00e9" if reader == RequestReader.FIRST else " e\u0301\n"
         (row,) = read_rows(source, replace(chosen, request_reader=reader), ReadingOptions())
         assert json.loads(row.question) == {"text": sent}

@@ -108,8 +108,10 @@ def test_a_diverged_trial_only_drops_out(tmp_path):
     assert (finished.best, finished.trials[0].failure) == (1, FailureCause.DIVERGED)
     with pytest.raises(Invalid, match="training_diverged"):
         finish_training(plan, diverged, store.load)
+    finished = finish_training(plan, [passed, passed], store.load)
+    assert (finished.best, finished.trials[0].failure) == (1, FailureCause.STATE)
     with pytest.raises(Invalid, match="training_malformed"):
-        finish_training(plan, [passed, passed], store.load)
+        finish_training(plan, [passed, diverged[0]], store.load)
 
 
 def test_a_training_never_imports_torch(tmp_path):
