@@ -117,7 +117,7 @@ def test_python_explains_a_mistake(tables, options, said):
 
 def test_the_rows_of_a_site_are_not_public():
     tables = {"north": people(200, 0), "south": people(200, 1)}
-    with pytest.raises(Invalid, match=r"120 of the 120 rows of --public are rows of 'south'"):
+    with pytest.raises(Invalid, match=r"120 of the 120 rows of `public` are rows of 'south'"):
         study.train(tables, label="approved", epsilon=1, public=tables["south"][:120])
 
 

@@ -180,7 +180,7 @@ def test_options_that_do_not_apply_are_refused_by_name(options, words):
 
 
 def test_the_python_function_keeps_its_own_options_apart():
-    with pytest.raises(Invalid, match="--depth cannot"):
+    with pytest.raises(Invalid, match="`depth` cannot"):
         study.train(PATIENTS, label="ill", model="mlp", depth=2, budget="1", quiet=True)
 
 
