@@ -13,6 +13,7 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.parts import encode_part, part_of
+from p2p_aios.ledger.compute.trainings.records import TRAINING_AUDITS
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State
 from p2p_aios.rpc.work.history import BEHIND_BLOCKS_MAX, WorkHistory
@@ -82,7 +83,9 @@ async def run_training(solo):
             await solo.act((worker, SealPart(id, part, seal)))
         await solo.act((WORKER, RevealPart(id, part, right(part))))
         await solo.finalize()
-        await solo.act((VALIDATOR, ReportPart(id, part, right(part), is_repeated=part == 1)))
+        with solo.chain.state() as state:  # The draw follows from the chain's id.
+            is_repeated = State(state).require(TRAINING_AUDITS, id).must_repeat or part == 1
+        await solo.act((VALIDATOR, ReportPart(id, part, right(part), is_repeated)))
     return id
 
 
