@@ -126,9 +126,9 @@ def test_the_rows_of_a_site_are_not_public():
     [
         ({"positive": "yes"}, "no class 'yes', only '2'"),
         ({"class_weight": {"2.0": 2, "yes": 5}}, "no class 'yes', only"),
-        ({"depth": 30}, "--depth takes a whole number from 1 to 8"),
+        ({"depth": 30}, "`depth` takes a whole number from 1 to 8"),
         ({"epsilon": 1, "schema": {"y": [1, 2], "x": ["f", "m"]}}, "40 of 40 values of 'x'"),
-        ({"epsilon": 1, "schema": {"y": ["no", "yes"], "x": [1]}}, "'y' .* of --schema"),
+        ({"epsilon": 1, "schema": {"y": ["no", "yes"], "x": [1]}}, "'y' .* of `schema`"),
     ],
 )
 def test_a_training_names_only_values_that_can_fit(options, said):
