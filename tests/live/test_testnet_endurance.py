@@ -7,6 +7,7 @@ One network for the whole file. What is random follows from a seed, which is pri
 import contextlib
 import os
 import random
+import shutil
 import signal
 import subprocess
 import sys
@@ -71,7 +72,10 @@ def disk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path | None]:
 def network(tmp_path_factory: pytest.TempPathFactory, disk: Path | None) -> Iterator[Standing]:
     def prepare(layout: Layout) -> None:
         if disk is not None:
-            (layout.node("node-3") / "data").symlink_to(disk)
+            data = layout.node("node-3") / "data"
+            shutil.move(data / "journal", disk)
+            data.rmdir()
+            data.symlink_to(disk)
 
     root = tmp_path_factory.mktemp("endurance") / "net"
     wish = Wish(nodes=4, workers=0, has_ray=False)
