@@ -91,7 +91,8 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
     if isinstance(annotation, type) and issubclass(annotation, int):
         return st.sampled_from(list(annotation))  # type: ignore[call-overload]
     if is_family(annotation):
-        return st.one_of(*(values(member) for member in VOCABULARY.members(annotation)))
+        # Deferred, because a member can hold another of its family.
+        return st.deferred(lambda: st.one_of(*map(values, VOCABULARY.members(annotation))))
     if is_dataclass(annotation):
         hints = typing.get_type_hints(annotation, include_extras=True)
         return st.builds(annotation, *(values(hints[f.name]) for f in fields(annotation)))  # type: ignore[arg-type]

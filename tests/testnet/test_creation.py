@@ -171,7 +171,7 @@ def test_keys_without_a_testnet_are_the_users(tmp_path: Path) -> None:
 def test_a_testnet_is_deleted_only_when_the_fresh_one_is_complete(tmp_path: Path) -> None:
     layout, asked = layout_at(tmp_path), Asked(1, has_ray=False)
     before = prepare(layout, asked)
-    kept, chain = (layout.home, tmp_path / "notes"), layout.node("node-0") / "data"
+    kept, chain = (layout.home, tmp_path / "notes"), layout.node("node-0") / "data/chain"
     for folder in (*kept, chain):
         folder.mkdir()
     files = set(tmp_path.rglob("*"))
