@@ -28,6 +28,7 @@ from p2p_aios.params import Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import Proposal
 from p2p_aios.types.event import Events
+from p2p_aios.types.job_work import RepeatAfresh
 from p2p_aios.types.node_jobs import JsonValue
 from p2p_aios.types.transaction import Transaction, check_transaction
 from p2p_aios.units import Cid, Hash
@@ -91,8 +92,10 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
     if isinstance(annotation, type) and issubclass(annotation, int):
         return st.sampled_from(list(annotation))  # type: ignore[call-overload]
     if is_family(annotation):
-        # Deferred, because a member can hold another of its family.
-        return st.deferred(lambda: st.one_of(*map(values, VOCABULARY.members(annotation))))
+        return st.one_of(*(values(member) for member in VOCABULARY.members(annotation)))
+    if annotation is RepeatAfresh:  # Inside a member, the codec leaves a request opaque.
+        inner = st.builds(Opaque, st.integers(60_000, 65_000), st.just(b"\x80"))
+        return st.builds(RepeatAfresh, inner)
     if is_dataclass(annotation):
         hints = typing.get_type_hints(annotation, include_extras=True)
         return st.builds(annotation, *(values(hints[f.name]) for f in fields(annotation)))  # type: ignore[arg-type]
