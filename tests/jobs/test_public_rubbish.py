@@ -12,7 +12,9 @@ import pytest
 from compute.answers.skills import canonical
 from compute.batch.parts import PartCodec, RowResult
 from compute.contributor.trainings.parts import TrainingParts
-from compute.verify import batch_audit
+from p2p_aios.ledger.compute.parts import drawn_rows
+from p2p_aios.node.work import part_audits
+from p2p_aios.types.job_work import AuditPart
 from tests.compute.damage import POISON
 from tests.jobs.buying import wait_until
 from tests.jobs.inputs import CHAT, TRAIN
@@ -20,6 +22,13 @@ from tests.jobs.json_caller import API_KEY, configure
 from tests.live import openai_batches as api
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios")]
+
+
+def audit_of_first_row(part, output, _seed, *others):
+    """The audit runs in a child process, where no patch holds. So give it a seed of our choice."""
+    seeds = (bytes([number]) * 32 for number in range(256))
+    seed = next(it for it in seeds if drawn_rows(it, part.rows) == (0,))
+    return AuditPart(part, output, seed, *others)
 
 
 @contextmanager
@@ -34,7 +43,7 @@ def ending_with(worker, value):
 
     with (
         patch.object(worker.agent.pool, "answer", answer),
-        patch.object(batch_audit, "drawn_rows", lambda *_: (0,)),
+        patch.object(part_audits, "AuditPart", audit_of_first_row),
     ):
         yield
 
