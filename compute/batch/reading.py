@@ -31,7 +31,7 @@ from compute.batch.column_rows import ColumnRows, copy_cells
 from compute.batch.kept import KeptCells, KeptReader
 from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
-from compute.batch.shard_files import has_shards, list_shards
+from compute.batch.shard_files import JSON_ENDINGS, has_shards, list_shards
 from compute.batch.shards import list_row_folders, open_cells, require_columns
 from compute.batch.table_parts import BROKEN, has_broken_json, open_marked
 from compute.exact.pixels import Pixels
@@ -230,7 +230,7 @@ def has_types_to_keep(path: Path, options: ReadingOptions) -> bool:
     if has_shards(path):
         for shard in list_shards(path).files:
             ending = unpacked_name(shard.name).suffix.lower()
-            if ending in (".json", ".jsonl") and not options.keep:
+            if ending in JSON_ENDINGS and not options.keep:
                 if has_broken_json(Path(shard.place), options.table):
                     return True
             elif ending not in (".csv", ".tsv"):

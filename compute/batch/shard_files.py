@@ -25,6 +25,7 @@ from p2p_aios.tables.names import listed
 SHARDS_MAX: Final = 100_000
 NOTES_MAX: Final = 10
 ARROW_ENDINGS: Final = (".arrow", ".feather")
+JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
 _LIST: Final = ".aios-shards.json"
 _ENDINGS: Final = (*TABLE_ENDINGS, *ARROW_ENDINGS, ".json", ".pq", ".parq")
 _UNREAD_ENDINGS: Final = (

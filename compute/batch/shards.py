@@ -21,7 +21,14 @@ import pyarrow.compute as pc
 from compute.batch.broken_texts import BROKEN_TEXTS
 from compute.batch.kept import KeptCells
 from compute.batch.progress import named_pass, share_between, tell_share
-from compute.batch.shard_files import ARROW_ENDINGS, ShardFile, ShardList, has_shards, list_shards
+from compute.batch.shard_files import (
+    ARROW_ENDINGS,
+    JSON_ENDINGS,
+    ShardFile,
+    ShardList,
+    has_shards,
+    list_shards,
+)
 from compute.batch.shard_habits import ShardHabits, ShardNumbers
 from compute.batch.table_parts import BROKEN, mark_typed, open_marked
 from p2p_aios.errors import Invalid
@@ -43,7 +50,6 @@ JOINED_BYTES: Final = 4 << 20
 JOINED_PARTS_MAX: Final = 256
 _UNNAMED: Final = re.compile(r"column_\d+")
 _MARKS: Final = (BROKEN, BROKEN_TEXTS)
-_JSON_ENDINGS: Final = (".json", ".jsonl", ".ndjson")
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,7 +230,7 @@ class _JoinedShards:
         shard, filled, sound = self._shards.files[number], dict[str, int](), 0
         if path.is_file() and not path.stat().st_size:  # In any format, as Hadoop leaves them.
             return
-        is_json = unpacked_name(path.name).suffix.lower() in _JSON_ENDINGS
+        is_json = unpacked_name(path.name).suffix.lower() in JSON_ENDINGS
         with self._open_shard(number, path, notes) as cells:
             for part in cells.read():
                 if self._kept:

@@ -43,7 +43,7 @@ def choose_rules(
     if not journal.has_orders or has_ended(journal):
         return task
     images = ReaderVersion(int(journal.read("fact", "reader") or ReaderVersion.FIRST))
-    requests = RequestReader(int(journal.read("fact", "request_reader") or RequestReader.FIRST))
+    requests = _read_request_reader(journal)
     return replace(task, image_reader=images if has_images else None, request_reader=requests)
 
 
@@ -51,14 +51,17 @@ def describe_lost_types(
     task: RowTask, journal: PartJournal, file: Path, options: ReadingOptions
 ) -> list[str]:
     """Warn if the batch of this journal has begun without the types that its input needs."""
-    begun = int(journal.read("fact", "request_reader") or RequestReader.FIRST)
-    if begun >= RequestReader.THIRD or not isinstance(task, TableTask):
+    if _read_request_reader(journal) >= RequestReader.THIRD or not isinstance(task, TableTask):
         return []
     note = (
         "an earlier release has begun this batch, so its label and its kept columns can lose their "
         f"types. To buy it anew with them, delete {journal.path} when it has ended"
     )
     return [note] if task.needs_types(file, options) else []
+
+
+def _read_request_reader(journal: PartJournal) -> RequestReader:
+    return RequestReader(int(journal.read("fact", "request_reader") or RequestReader.FIRST))
 
 
 def note_rules(journal: PartJournal, task: RowTask) -> None:

@@ -15,6 +15,7 @@ import trio
 from pyarrow import feather
 
 from compute.batch.api import ReadingOptions, choose_model, read_record
+from compute.batch.reading import has_types_to_keep
 from compute.batch.shard_files import list_shards
 from compute.batch.shards import list_row_folders, open_cells
 from compute.batch.sources import hash_source, name_sources, open_sources
@@ -419,3 +420,13 @@ def test_shards_in_s3_are_named_as_there(bert, bucket):
     put({"k=1/bad.parquet": "PAR1"}, bucket)
     with pytest.raises(Invalid, match=f"malformed: {bucket}/k=1/bad.parquet: "):
         run(bucket, bert)
+
+
+@pytest.mark.parametrize("ending", [".json", ".jsonl", ".ndjson"])
+def test_plain_shards_of_json_keep_the_released_reader_with_every_ending(tmp_path, ending):
+    """With another reader, a batch that an earlier release has finished would be bought again."""
+    for name in "ab":
+        (tmp_path / f"{name}{ending}").write_text('{"text": "a text"}\n')
+    with open_sources([str(tmp_path)], "out.csv") as path:
+        assert not has_types_to_keep(path, ReadingOptions())
+        assert has_types_to_keep(path, ReadingOptions(keep=("text",)))
