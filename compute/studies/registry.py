@@ -110,7 +110,7 @@ KINDS: Final = [
     ),
     Kind(
         "train-head",
-        newest=3,
+        newest=4,
         merging=2,
         untyped=3,
         variant_of="train",

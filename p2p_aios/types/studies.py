@@ -18,6 +18,8 @@ from p2p_aios.units import Address, Amount, Cid, Hash, PublicKey, Signature
 
 SITES_MAX: Final = 64
 STEPS_MAX: Final = 256
+OFFERED_KINDS_MAX: Final = 32
+"""Each version of a kind counts."""
 MESSAGE_BYTES_MAX: Final = 4 << 20
 """Of one site in one step, and of a result, unless the study states more."""
 LARGE_MESSAGE_BYTES_MAX: Final = 64 << 20
@@ -57,7 +59,7 @@ class StudySite:
 class OfferStudies(Action, tag=170, since=3):
     """A site says which studies may name it. Without kinds, it takes no further ones."""
 
-    kinds: Annotated[tuple[StudyKind, ...], Size(0, 32)]
+    kinds: Annotated[tuple[StudyKind, ...], Size(0, OFFERED_KINDS_MAX)]
     submitters: Annotated[tuple[Address, ...], Size(0, 64)]
     """Beside its own account."""
     key: BoxKey

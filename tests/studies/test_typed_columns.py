@@ -6,17 +6,19 @@ import numpy as np
 import pandas as pd
 import pytest
 
+from compute.contributor.studies.consent import StudyConsent
 from compute.features.api import decode_features
 from compute.features.document import ColumnType, TypedColumn
 from compute.planning.training_job import plan_training
 from compute.sdk.trainings import FitOptions, open_training
 from compute.studies.kinds.train_private.settings import AttachedStart
-from compute.studies.registry import KINDS, find_algorithm
+from compute.studies.registry import KINDS, find_algorithm, find_kind
 from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StudyKind
+from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.ledger.studies.sites import OFFER
 from tests.live.aios_here import AiosHere
 from tests.studies.local import frame_of
@@ -134,7 +136,26 @@ def test_a_score_warns_of_a_zone_that_the_sites_lack(tmp_path):
     assert "'at' has no time zone, and counts as UTC" in str(result.warnings)
 
 
-def test_a_site_can_offer_every_version_of_every_kind():
-    offer = replace(OFFER, kinds=tuple(version for kind in KINDS for version in kind.versions))
+@pytest.mark.slow
+def test_a_head_learns_a_duration_in_every_unit(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    base = write_pretrained(tmp_path / "bert", BERT)
+    rows = ROWS[["wait"]].assign(note=[f"text {hours}" for hours in HOURS])
+    for name, part, unit in ("a", rows[:120], "s"), ("b", rows[120:], "ms"):
+        part.astype({"wait": f"timedelta64[{unit}]"}).to_parquet(f"{name}.parquet")
+    options = "--base", base, "--text", "note", "--label", "wait", "-o", "model"
+    aios = AiosHere({"AIOS_HOME": str(tmp_path / "home")})
+    aios("study", "train", "a.parquet", "b.parquet", *options)
+    aios("model", "predict", "model", "a.parquet", "-o", "out.csv")
+    mean = pd.read_csv("out.csv").prediction.mean()
+    assert mean == pytest.approx(3600 * HOURS.mean(), rel=0.2)
+
+
+@pytest.mark.parametrize("has_app", [False, True])
+def test_a_site_offers_every_released_version_of_every_kind(has_app):
+    kinds = StudyConsent(frozenset({"all"}), app=object() if has_app else None).offered
+    lacking = {version for kind in KINDS for version in kind.versions} - {*kinds}
+    assert lacking == ({StudyKind("train-head", 4)} if has_app else {*find_kind("flower").versions})
+    offer = replace(OFFER, kinds=kinds)
     data = schema.encode(offer)
     assert schema.decode(type(offer), data, len(data)) == offer

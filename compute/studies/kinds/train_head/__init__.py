@@ -1,1 +1,4 @@
-"""A linear probe: a head on a frozen encoder, built of `compute.studies.frozen`."""
+"""A linear probe: a head on a frozen encoder, built of `compute.studies.frozen`.
+
+Read `options`, `settings`, `checks`, `preparing`, `algorithm`, `classes` and `report`.
+"""

@@ -92,7 +92,7 @@ def say_what_fit_discloses(_settings: HeadSettings, rules: DisclosureRules) -> s
 
 
 ALGORITHM: Final[Algorithm[HeadSettings]] = Algorithm(
-    StudyKind("train-head", 3),
+    StudyKind("train-head", 4),
     HeadSettingsV2,
     _settle,
     needs,
