@@ -9,7 +9,7 @@ The folder of a kind is `kinds/NAME`. Each of its modules is imported when it is
 - `checks`, if there is one, has `check(study)` (see `compute.studies.own_tables`).
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from compute.studies.options import DeclaredOption, Variant, list_options, spell_flag
 from compute.studies.settings import read_settings
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import StudyKind, SubmitStudy
+from p2p_aios.types.studies import OFFERED_KINDS_MAX, StudyKind, SubmitStudy
 
 if TYPE_CHECKING:
     from compute.studies.algorithm import Algorithm
@@ -120,6 +120,17 @@ KINDS: Final = [
     Kind("fedavg", newest=4, merging=2, untyped=3, variant_of="train", is_heavy=True),
     Kind("flower", newest=2, runs_app=True, is_heavy=True),
 ]
+_LEFT_OUT_IF_FULL: Final = StudyKind("train-head", 4)
+"""All kinds together have one version more than an offer holds. This one differs from the one
+before only for typed labels and groups, and a submitter that falls back is warned."""
+
+
+def list_offered(kinds: Iterable[Kind]) -> tuple[StudyKind, ...]:
+    """List the versions that a site offers of these kinds."""
+    versions = [version for kind in kinds for version in kind.versions]
+    if len(versions) > OFFERED_KINDS_MAX:
+        versions.remove(_LEFT_OUT_IF_FULL)
+    return tuple(versions)
 
 
 def find_kind(name: str, version: int = 1) -> Kind:

@@ -1,24 +1,20 @@
 """Which studies the owner of a site allows. By default, none."""
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from compute.flower.child import InstalledApp
 from compute.privacy.consent import Consent
-from compute.studies.registry import KINDS
+from compute.studies.registry import KINDS, list_offered
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import OFFERED_KINDS_MAX, StudyKind, SubmitStudy
+from p2p_aios.types.studies import StudyKind, SubmitStudy
 from p2p_aios.units import Address
 
 if TYPE_CHECKING:
     from compute.studies.rows import RowNeeds
-
-_LEFT_OUT_IF_FULL: Final = StudyKind("train-head", 4)
-"""All kinds together have one version more than an offer holds. This one differs from the one
-before only for typed labels and groups, and a submitter that falls back is warned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,10 +37,7 @@ class StudyConsent:
     def offered(self) -> tuple[StudyKind, ...]:
         named = (kind for kind in KINDS if {kind.name, "all"} & set(self.kinds))
         served = (kind for kind in named if self.app or not kind.runs_app)
-        versions = [version for kind in served for version in kind.versions]
-        if len(versions) > OFFERED_KINDS_MAX:
-            versions.remove(_LEFT_OUT_IF_FULL)
-        return tuple(versions)
+        return list_offered(served)
 
     def validate(self, consent: Consent, *, needs_approval: bool = False) -> None:
         """Raises Invalid: `kinds_malformed`, `unknown_partner`, and for rules out of range."""
