@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from compute.studies.options import DeclaredOption, Variant, list_options, spell_flag
 from compute.studies.settings import read_settings
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import OFFERED_KINDS_MAX, StudyKind, SubmitStudy
+from p2p_aios.types.studies import StudyKind, SubmitStudy
 
 if TYPE_CHECKING:
     from compute.studies.algorithm import Algorithm
@@ -44,6 +44,8 @@ class Kind:
     """Whether its sites run the loops that `rehearse` compiles."""
     untyped: int = 0
     """The versions up to this one read tables without `RowNeeds.reads_types`."""
+    with_rounds: int = 0
+    """From this version on, a study has `SubmitStudy.rounds`. 0: never."""
 
     @property
     def versions(self) -> list[StudyKind]:
@@ -120,17 +122,15 @@ KINDS: Final = [
     Kind("fedavg", newest=4, merging=2, untyped=3, variant_of="train", is_heavy=True),
     Kind("flower", newest=2, runs_app=True, is_heavy=True),
 ]
-_LEFT_OUT_IF_FULL: Final = StudyKind("train-head", 4)
-"""All kinds together have one version more than an offer holds. This one differs from the one
-before only for typed labels and groups, and a submitter that falls back is warned."""
 
 
 def list_offered(kinds: Iterable[Kind]) -> tuple[StudyKind, ...]:
-    """List the versions that a site offers of these kinds."""
+    """List the versions that a site offers of these kinds.
+
+    Those with rounds come last, because a client of 0.14.0 sees only the first 32.
+    """
     versions = [version for kind in kinds for version in kind.versions]
-    if len(versions) > OFFERED_KINDS_MAX:
-        versions.remove(_LEFT_OUT_IF_FULL)
-    return tuple(versions)
+    return tuple(sorted(versions, key=has_rounds))
 
 
 def find_kind(name: str, version: int = 1) -> Kind:
@@ -168,6 +168,11 @@ def keeps_apart(kind: StudyKind) -> bool:
 def reads_types(kind: StudyKind) -> bool:
     """Tell `RowNeeds.reads_types` for this version. Raises as `find_kind`."""
     return kind.version > find_kind(kind.name).untyped
+
+
+def has_rounds(kind: StudyKind) -> bool:
+    """Whether a study of this version has `SubmitStudy.rounds`. Raises as `find_kind`."""
+    return 0 < find_kind(kind.name).with_rounds <= kind.version
 
 
 def read_asked(spec: SubmitStudy) -> Any:

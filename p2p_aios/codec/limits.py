@@ -37,6 +37,25 @@ class Range:
         return self.most >= 2**64
 
 
+@dataclass(frozen=True, slots=True)
+class Widened:
+    """Marks an integer or a tuple whose upper limit was raised after a release.
+
+    In a view, an older client gets the former limit, or as many items as that allows. It would
+    refuse the whole answer otherwise.
+    """
+
+    version: int
+    """The schema version that a larger value needs (`codec.versions`)."""
+    former_most: int
+
+    def is_needed(self, value: int | tuple[object, ...]) -> bool:
+        return (value if isinstance(value, int) else len(value)) > self.former_most
+
+    def narrow(self, value: int | tuple[object, ...]) -> int | tuple[object, ...]:
+        return min(value, self.former_most) if isinstance(value, int) else value[: self.former_most]
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class Variants:
     """Tags of the dataclasses in a union. Each is encoded as [tag, *fields]. Never reuse a tag."""

@@ -35,7 +35,7 @@ from p2p_aios.codec.converters import (
     typed,
     unchanged,
 )
-from p2p_aios.codec.limits import Range, Size, Variants
+from p2p_aios.codec.limits import Range, Size, Variants, Widened
 from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary, is_family
 from p2p_aios.codec.versions import FIRST_SCHEMA, field_reader, record_fields, version_of
 from p2p_aios.errors import Invalid
@@ -153,7 +153,8 @@ def _compile(annotation: Any, dialect: Dialect) -> Converter:
             break
     size = next((b for b in bounds if isinstance(b, Size)), None)
     if annotation is int:
-        return integer(next((b for b in bounds if isinstance(b, Range)), UINT64), alias)
+        span = next((b for b in bounds if isinstance(b, Range)), UINT64)
+        return _narrowed(integer(span, alias), bounds, dialect)
     if annotation is bool:
         return Converter(unchanged, typed(bool), unchanged, typed(bool))
     if annotation in (bytes, str):
@@ -168,11 +169,19 @@ def _compile(annotation: Any, dialect: Dialect) -> Converter:
         return _record(typing.cast(type, annotation), dialect)
     origin = get_origin(annotation)
     if origin is tuple:
-        return _sequence(get_args(annotation), size, dialect)
+        return _narrowed(_sequence(get_args(annotation), size, dialect), bounds, dialect)
     if origin in (Union, types.UnionType):
         variants = next((b for b in bounds if isinstance(b, Variants)), None)
         return _union(annotation, variants, dialect)
     raise TypeError(f"no schema for {annotation!r}")
+
+
+def _narrowed(whole: Converter, bounds: list[Any], dialect: Dialect) -> Converter:
+    """For a reader that knows only the former limit of a `Widened` value."""
+    widened = next((b for b in bounds if isinstance(b, Widened)), None)
+    if widened is None or dialect.version is None or dialect.version >= widened.version:
+        return whole
+    return whole._replace(to_json=lambda value: whole.to_json(widened.narrow(value)))
 
 
 def _record(kind: type, dialect: Dialect) -> Converter:

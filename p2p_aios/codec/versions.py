@@ -12,6 +12,8 @@
 
     Range(1, 3, since=((3, 4),))                    # a further value of an integer
 
+    Annotated[int, Range(0, 999), Widened(6, 99)]   # a higher limit of an integer or a tuple
+
     class CancelTask(Action, tag=44, since=2): ...  # a member of a family
 
 Added fields at the end of a record are not encoded while they have their defaults. So a value that
@@ -30,7 +32,7 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import Annotated, Any, Final, NewType, TypeVar, Union, get_args, get_origin
 
-from p2p_aios.codec.limits import Range, Variants
+from p2p_aios.codec.limits import Range, Variants, Widened
 from p2p_aios.codec.tagged import Tagged, is_family
 
 FIRST_SCHEMA: Final = 1
@@ -180,7 +182,17 @@ def _gauge_marked(inner: Any, marks: tuple[Any, ...]) -> Gauge | None:
             return _gauge_variants(mark)
         if isinstance(mark, Range) and mark.since:
             return _gauge_added(dict(mark.since))
+        if isinstance(mark, Widened):
+            return _gauge_widened(mark, _gauge(inner))
     return _gauge(inner)
+
+
+def _gauge_widened(widened: Widened, inner: Gauge | None) -> Gauge:
+    def gauge_widened(value: Any) -> int:
+        own = widened.version if widened.is_needed(value) else FIRST_SCHEMA
+        return max(own, inner(value)) if inner else own
+
+    return gauge_widened
 
 
 def _gauge_added(added: Mapping[Any, int]) -> Gauge | None:

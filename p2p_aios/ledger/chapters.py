@@ -27,7 +27,7 @@ from p2p_aios.ledger.registry.chapter import REGISTRY, REGISTRY_2
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.chapter import SCORES
 from p2p_aios.ledger.storage.chapter import STORAGE
-from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
+from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER, STUDY_CHAPTER_2
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.membership import MembershipParameters
 
@@ -59,6 +59,7 @@ CHAPTERS: Final = (
     AGENT_CHAPTER_3,
     AGENT_CHAPTER_4,
     STUDY_CHAPTER,
+    STUDY_CHAPTER_2,
     MEMBERSHIP,
     MEMBERSHIP_2,
 )

@@ -8,7 +8,8 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Annotated, Final
 
-from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.limits import Range, Size, Widened
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
@@ -18,15 +19,20 @@ from p2p_aios.units import Address, Amount, Cid, Hash, PublicKey, Signature
 
 SITES_MAX: Final = 64
 STEPS_MAX: Final = 256
-OFFERED_KINDS_MAX: Final = 32
-"""Each version of a kind counts."""
+"""The most steps of a study without `rounds`."""
+ROUND_STEPS_MAX: Final = 16_384
+"""The most steps of a study with `rounds`."""
+OFFERED_KINDS_MAX: Final = 128
+"""Each version of a kind counts. Version 1 of the chapter allows only 32."""
+PROGRESS_BYTES_MAX: Final = 512
 MESSAGE_BYTES_MAX: Final = 4 << 20
 """Of one site in one step, and of a result, unless the study states more."""
 LARGE_MESSAGE_BYTES_MAX: Final = 64 << 20
 """The most that it can state: the largest blob."""
 
 StudyId = Hash
-StepNumber = Annotated[int, Range(0, STEPS_MAX)]
+StepNumber = Annotated[int, Range(0, ROUND_STEPS_MAX), Widened(6, STEPS_MAX)]
+StepProgress = Annotated[bytes, Size(0, PROGRESS_BYTES_MAX)]
 BoxKey = Annotated[bytes, Size.exactly(32)]
 """A public key of X25519."""
 SiteAddresses = Annotated[tuple[Address, ...], Size(0, SITES_MAX)]
@@ -56,10 +62,23 @@ class StudySite:
 
 
 @dataclass(frozen=True, slots=True)
+class RoundTerms:
+    """The terms of a study that trains in rounds, whose messages nodes keep only for a while."""
+
+    upload_bytes: Annotated[int, Range(1, 2**40)]
+    """The most that one sender puts into one slot of the round store."""
+    quorum: Annotated[int, Range(0, SITES_MAX - 1)] = 0
+    """So many sites suffice for a step: at least 2, and not all. 0: each step waits for all."""
+    patience: Annotated[int, Range(0, 2**32)] = 0
+    """The blocks for which a step waits for the others once a quorum has answered. At least 1 with
+    a quorum, otherwise 0."""
+
+
+@dataclass(frozen=True, slots=True)
 class OfferStudies(Action, tag=170, since=3):
     """A site says which studies may name it. Without kinds, it takes no further ones."""
 
-    kinds: Annotated[tuple[StudyKind, ...], Size(0, OFFERED_KINDS_MAX)]
+    kinds: Annotated[tuple[StudyKind, ...], Size(0, OFFERED_KINDS_MAX), Widened(6, 32)]
     submitters: Annotated[tuple[Address, ...], Size(0, 64)]
     """Beside its own account."""
     key: BoxKey
@@ -86,15 +105,17 @@ class SubmitStudy(Action, tag=171, since=3):
     salt: Hash
     """The submitter derives the secret of `result_key` from the request and its account's key."""
     result_key: BoxKey
-    steps_max: Annotated[int, Range(1, STEPS_MAX)]
+    steps_max: Annotated[int, Range(1, ROUND_STEPS_MAX), Widened(6, STEPS_MAX)]
+    """At most 256 without `rounds`."""
     blocks: Annotated[int, Range(1, 2**32)]
     """From the block in which the last site joins, until the deadline."""
     budget: Amount
-    """In equal shares for the sites, if all sign a result. Otherwise it returns."""
+    """In equal shares for all sites, if the study ends with a result. Otherwise it returns."""
     purpose: RequestPurpose = ""
     table: TableName = ""
     message_bytes_max: Annotated[int, Range(1, LARGE_MESSAGE_BYTES_MAX)] = MESSAGE_BYTES_MAX
     """Of one site in one step, and of the result, which validators keep."""
+    rounds: Annotated[RoundTerms | None, Since(6)] = None
 
     def named_sites(self) -> tuple[Address, ...]:
         return tuple(site.address for site in self.sites)
@@ -114,6 +135,20 @@ class JoinStudy(Action, tag=172, since=3):
     """The other sites check it, so that they need not trust the validators."""
 
 
+class StepRole(IntEnum):
+    """Who may answer a step, and when it closes. The roster is those who answered the last one."""
+
+    PLAIN = 0
+    """Only the roster may answer, and the step waits for all of it."""
+    OPENS_ROUND = 1
+    """Every site may answer, and the step waits for all. Then nodes drop earlier rounds."""
+    ROLL_CALL = 2
+    """It opens a round of a study with a quorum. Every site may answer. Once a quorum has, the step
+    waits with patience for the roster, and for the sites that have said that they are back."""
+    MAY_LAPSE = 3
+    """Only the roster may answer. Once a quorum has, the step waits with patience for the rest."""
+
+
 @dataclass(frozen=True, slots=True)
 class AnswerStep(Action, tag=173, since=3):
     """A site's message of a step."""
@@ -123,6 +158,33 @@ class AnswerStep(Action, tag=173, since=3):
     commitment: Hash
     """To its state and its question, salted. If two sites differ, the study stops."""
     message: Cid
+    role: Annotated[StepRole, Since(6)] = StepRole.PLAIN
+    """If two sites differ, the study stops."""
+    progress: Annotated[StepProgress, Since(6)] = b""
+    """How the training goes, encrypted to the submitter. Only in a study with `rounds`."""
+
+
+class NotePurpose(IntEnum):
+    RETURNED = 1
+    """The site has missed steps, and wants to take part in the next round."""
+    NEEDS_STATE = 2
+    """Likewise, but it needs the state of the training from another site."""
+    STATE = 3
+    """The message is that state, in the slot of the note's step."""
+    LAST_ROUND = 4
+    """After an end without a result: the message is the last complete round, in the slot of the
+    result."""
+
+
+@dataclass(frozen=True, slots=True)
+class LeaveNote(Action, tag=181, since=6):
+    """A site of a study with `rounds` tells the others something, apart from the steps."""
+
+    study: StudyId
+    step: StepNumber
+    """The chain does not check it."""
+    purpose: NotePurpose
+    message: Cid | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +264,7 @@ class StudySubmitted(Event, tag=170, since=3):
 
 @dataclass(frozen=True, slots=True)
 class SiteResponded(Event, tag=171, since=3):
-    """A site has joined, answered, signed or stopped."""
+    """A site has joined, answered, signed, stopped or left a note."""
 
     study: StudyId
     site: Address
@@ -210,7 +272,7 @@ class SiteResponded(Event, tag=171, since=3):
 
 @dataclass(frozen=True, slots=True)
 class StudyStepOpened(Event, tag=172, since=3):
-    """All sites have joined, or have answered the step before."""
+    """All sites have joined, or the step before has closed. A note repeats the event."""
 
     study: StudyId
     sites: SiteAddresses

@@ -1,10 +1,11 @@
 """The declaration of the chapter `studies`."""
 
+from dataclasses import replace
 from typing import Any, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, free_if, on_chain, on_state
+from p2p_aios.ledger.chapter import Chapter, Rule, free_if, keep_state, on_chain, on_state
 from p2p_aios.ledger.learning.models import published_bytes
 from p2p_aios.ledger.membership.guards import only_members
 from p2p_aios.ledger.studies import blobs, ending, publishing, records, sites, steps, submission
@@ -106,3 +107,4 @@ STUDY_CHAPTER: Final = Chapter(
     keepers=(blobs.STUDY_KEEPER,),
     uploaders=blobs.list_uploaders,
 )
+STUDY_CHAPTER_2: Final = replace(STUDY_CHAPTER, version=2, schema=6, upgrade=keep_state)

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from typing import Annotated, Final
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.limits import Size
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.lazy_dataclass import dataclass
@@ -14,8 +15,11 @@ from p2p_aios.types.sites import PRESENCE_MS, DescribeSite
 from p2p_aios.types.studies import (
     SITES_MAX,
     JoinStudy,
+    LeaveNote,
     OfferStudies,
     StepNumber,
+    StepProgress,
+    StepRole,
     StopStudy,
     StudyId,
     StudyKind,
@@ -27,6 +31,11 @@ from p2p_aios.units import Address, Amount, Cid, Hash, Height, Millis, PublicKey
 NAME: Final = "studies"
 SITE_STUDIES_MAX: Final = 16
 """Open studies of one site."""
+_NO_MESSAGE: Final = bytes(36)
+"""As long as the CID of a message."""
+
+SitePlaces = Annotated[tuple[Annotated[int, Range(0, SITES_MAX - 1)], ...], Size(0, SITES_MAX - 2)]
+"""Places in the order of a study's sites, from 0 on and ascending."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,11 +73,22 @@ class StudyAgreement:
 
 @dataclass(frozen=True, slots=True)
 class StudyStep:
-    """A step that all sites have answered."""
+    """A step that has closed."""
 
     commitment: Hash
     messages: Annotated[tuple[Cid, ...], Size(2, SITES_MAX)]
+    """Of the sites that have answered."""
     height: Height
+    absent: Annotated[SitePlaces, Since(6)] = ()
+    """The places of the others."""
+
+    @property
+    def by_place(self) -> tuple[Cid | None, ...]:
+        """The message of each site, with None for the absent."""
+        messages, count = iter(self.messages), len(self.messages) + len(self.absent)
+        return tuple(
+            None if place in self.absent else next(messages, None) for place in range(count)
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +127,19 @@ class StudyRecord:
     ended: Height | None = None
     statement: Hash | None = None
     """As in `SignResult`."""
+    absent: Annotated[SitePlaces, Since(6)] = ()
+    """The places outside the roster: of the sites that have not answered the last step."""
+    role: Annotated[StepRole, Since(6)] = StepRole.PLAIN
+    """Of the open step, once a site has answered it."""
+    kept_from: Annotated[StepNumber, Since(6)] = 0
+    """The step that has opened the latest round. Nodes drop the uploads of earlier ones."""
+    closes: Annotated[Height | None, Since(6)] = None
+    """A quorum has answered the open step. It closes without the others at the end of this block,
+    or later if very many steps close at once."""
+    progress: Annotated[StepProgress, Since(6)] = b""
+    """The latest that a site has sent with an answer."""
+    notes: Annotated[tuple[LeaveNote | None, ...], Size(0, SITES_MAX), Since(6)] = ()
+    """The latest of each site since the round has opened. Empty if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,5 +194,6 @@ def first_transcript(agreement: StudyAgreement) -> Hash:
     return sha256(schema.encode(agreement))
 
 
-def next_transcript(transcript: Hash, commitment: Hash, messages: Sequence[Cid]) -> Hash:
-    return sha256(transcript + commitment + b"".join(messages))
+def next_transcript(transcript: Hash, commitment: Hash, messages: Sequence[Cid | None]) -> Hash:
+    """messages: by place, with None for an absent site."""
+    return sha256(transcript + commitment + b"".join(cid or _NO_MESSAGE for cid in messages))
