@@ -27,7 +27,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import islice
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 
 from compute.features.document import ColumnType
 from compute.studies.regression.terms import ModelTerms
@@ -38,6 +38,10 @@ from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types.studies import LARGE_MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX, StudyKind
+
+if TYPE_CHECKING:
+    from compute.studies.rounds.parcels import StartFile
+    from compute.studies.rounds.training import RoundPlan
 
 TAG_BYTES: Final = 16
 """What encryption adds to a vector."""
@@ -168,14 +172,14 @@ class Algorithm(Generic[Settings]):
     kind: StudyKind
     settings: type[Settings]
     """A dataclass for `codec.schema`, with limits. It is data, never code or a formula's text."""
-    settle: Callable[[Any], Settings | tuple[Settings, bytes]]
+    settle: Callable[[Any], Settings | tuple[Settings, "bytes | StartFile"]]
     """At the submitter, makes the settings from the user's `options`, and perhaps an attachment."""
     needs: Callable[[Settings], RowNeeds]
     """Raises Invalid for settings that cannot work. The submitter calls it before it pays."""
     conduct: Callable[[Settings, StudyFacts], Asking[StudyResult]]
     """Raises Invalid if there is no result. Its message obeys the disclosure rules, too."""
     steps_max: int
-    """The most questions that `conduct` asks."""
+    """The most questions that `conduct` asks, apart from its rounds."""
     discloses: Callable[[Settings, DisclosureRules], str] = lambda _settings, _rules: ""
     """For the owner of a site: the most that this kind discloses under these rules."""
     vector_bytes_max: int = VECTOR_BYTES_MAX
@@ -211,7 +215,10 @@ class Algorithm(Generic[Settings]):
     usual_steps: Callable[[Settings], int] = lambda _: 20
     """For the display of progress: a number of steps that few such studies exceed."""
 
-    def make(self, *values: Any, **named: Any) -> Settings | tuple[Settings, bytes]:
+    plan_rounds: "Callable[[Settings], RoundPlan] | None" = None
+    """For a version whose `conduct` uses `run_rounds`."""
+
+    def make(self, *values: Any, **named: Any) -> Settings | tuple[Settings, "bytes | StartFile"]:
         """Make the settings from the fields of `options`. Raises as `settle`."""
         return self.settle(self.options(*values, **named))
 
@@ -220,6 +227,7 @@ def together(*parts: Asking[Any]) -> Asking[list[Any]]:
     """Let independent parts of an algorithm share their steps. Returns their results."""
     results: list[Any] = [None] * len(parts)
     totals: dict[int, Any] = dict.fromkeys(range(len(parts)))
+    waiting: dict[int, Any] = {}
     while True:
         asked = {}
         for place, total in totals.items():
@@ -227,8 +235,15 @@ def together(*parts: Asking[Any]) -> Asking[list[Any]]:
                 asked[place] = parts[place].send(total)
             except StopIteration as end:
                 results[place] = end.value
-        if not asked:
+        # Rounds have no layout and share no step. They begin when all other parts have ended.
+        for place in [place for place in asked if not hasattr(asked[place], "layout")]:
+            waiting[place] = asked.pop(place)
+        if not asked and not waiting:
             return results
+        if not asked:
+            place, rounds = waiting.popitem()
+            totals = {place: (yield rounds)}
+            continue
         values = iter((yield JointQuestion(tuple(asked.values()))))
         totals = {
             place: list(islice(values, layout_values(question.layout)))

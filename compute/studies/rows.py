@@ -181,6 +181,8 @@ class SiteRows:
     app: Callable[[int, Mapping[str, Any], bytes], tuple[bytes, bytes]] | None = None
     """From the number of a step, an order for `compute.flower.host` and arrays, to its reply and
     arrays. The same number gives the same answer."""
+    run_app: Callable[[Mapping[str, Any], Path, Path | None, Path], bytes] | None = None
+    """The same for `compute.studies.rounds`, with files: see `InstalledApp.take_turn`."""
     repeated: RepeatedIdentifier | None = None
     """Of the offered identifiers, the one that repeats most among these rows."""
     codebooks: Codebooks = field(default_factory=dict)
