@@ -34,7 +34,7 @@ _MOVED: Final = {
     "sdk.sender": {"ledger.signing": "LIFETIME_BLOCKS", "sdk.sender": "Node=SenderNode"},
     "sdk.subscription": {"sdk.subscription": "Topic=SubscriptionTopic"},
     "sdk.transactions": {"sdk.client": "TransactionCalls=Client"},
-    "sdk.transport": {"sdk.transport": "Call=MethodCall"},
+    "sdk.transport": {"sdk.transport": "Call=MethodCall", "sdk.pieces": "PIECE_BYTES"},
     "sdk.work": {"sdk.client": "WorkCalls=Client"},
     "types.compute": {"types.compute": "Kinds=JobKinds"},
     "types.event": {

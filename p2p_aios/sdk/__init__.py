@@ -2,7 +2,8 @@
 
 Read `client` first, then what it is made of:
 
-- `calls`, `failover`, `transport`: a call, at any of the nodes, over HTTP.
+- `calls`, `failover`, `transport`, `pieces`: a call, at any of the nodes, over HTTP.
+- `blobs`, `transit`, `rounds`: bytes that a node keeps, passes on, or holds for a round of a study.
 - `credentials`, `authorities`: signing in with a key, and the certificates that are trusted.
 - `transactions`, `sender`, `outbox`: signing and sending, each transaction once.
 - `reading`, `checking`, `light`, `proofs`: answers that are trusted, or proven.

@@ -77,6 +77,7 @@ from p2p_aios.sdk.light import TypedCall
 from p2p_aios.sdk.origin import Origin
 from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.sdk.reading import ChainReader, PlainReader
+from p2p_aios.sdk.rounds import RoundCalls
 from p2p_aios.sdk.sender import Sender
 from p2p_aios.sdk.subscription import Notifications
 from p2p_aios.sdk.transactions import Transactions, require_success
@@ -150,6 +151,7 @@ class Client:
         )
         self._blobs = Blobs(self._calls)
         self.transit = TransitCalls(self._calls)
+        self.round_store = RoundCalls(self._calls)
         self._subscriptions = Subscriptions(self._calls, token)
 
     async def __aenter__(self) -> "Client":
@@ -297,8 +299,7 @@ class Client:
         return await self._reader.record(table, key, height, proof)
 
     async def account(self, address: Address, height: Height | None = None) -> AccountView:
-        """Balance and nonces. `next_nonce` is never proven: it counts transactions that wait at the
-        node."""
+        """Balance and nonces. `next_nonce` is never proven: it counts what waits at the node."""
         return await self._reader.account(address, height)
 
     async def history(
@@ -399,8 +400,7 @@ class Client:
         return await self._transactions.submit(raw, replaces)
 
     async def submit_all(self, raws: Sequence[bytes]) -> list[Hash | AiosError]:
-        """Submit transactions in one batch. Returns the id or the error of each, in the same
-        order."""
+        """Submit transactions in one batch. Returns the id or the error of each, in their order."""
         return await self._transactions.submit_all(raws)
 
     async def submit_job(self, raw: bytes) -> Hash:

@@ -8,7 +8,6 @@ import json
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager
 from functools import partial
-from io import BytesIO
 from math import inf
 from typing import Any, BinaryIO, Final
 
@@ -24,6 +23,7 @@ from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.authorities import read_authorities, tls_fault
 from p2p_aios.sdk.credentials import ClientAccess, Credentials, unsupported
 from p2p_aios.sdk.outbound import open_pool
+from p2p_aios.sdk.pieces import gather_pieces, join_pieces, require_size, split_buffer, split_file
 from p2p_aios.system.proxies import find_proxy
 from p2p_aios.system.shortcuts import find_shortcut
 from p2p_aios.types.sign_in import members_only
@@ -43,8 +43,6 @@ SIGN_IN_BYTES_MAX: Final = 4096
 CONNECTIONS_MAX: Final = 16
 IDLE_S_MAX: Final = 5
 """An idle connection is closed after this time."""
-PIECE_BYTES: Final = 1 << 18
-"""Number of bytes of a file that are in memory while it is sent or received."""
 SCHEMA_QUERY: Final = f"?schema={SCHEMA_VERSION}"
 """Tells a node which additions to its answers this client knows. An older node ignores it."""
 TRAITS: Final = {trait.name.lower(): trait for trait in Trait}
@@ -126,21 +124,28 @@ class Transport:
             content = data
         elif isinstance(data, bytearray | memoryview):
             headers["content-length"] = str(len(data))
-            content = partial(_parts, data)
+            content = partial(split_buffer, data)
         else:
             headers["content-length"] = str(data.seek(0, 2))
-            content = partial(_pieces, data)
+            content = partial(split_file, data)
         status, body = await self._request(
             "PUT", path + SCHEMA_QUERY, content, headers, ANSWER_BYTES_MAX
         )
         answer = _parse(body)
         return answer if status == 200 else _result(answer)
 
+    async def ask_json(self, path: str, question: object = None) -> Any:
+        """The JSON of a route: `GET path`, or `POST path` if there is a question."""
+        verb, body = ("GET", None) if question is None else ("POST", json.dumps(question).encode())
+        headers = {"content-type": "application/json"}
+        status, answer = await self._request(verb, path, body, headers, ANSWER_BYTES_MAX)
+        return _parse(answer) if status == 200 else _result(_parse(answer))
+
     async def get_blob(self, cid: str, bytes_max: int) -> bytes:
         """Raises Invalid(`answer_too_large`) if the blob is larger than `bytes_max`."""
         shortcut = find_shortcut(self._url)
         if shortcut and (blob := shortcut.read_blob(parse_cid(cid))):
-            _require_size(len(blob), bytes_max)
+            require_size(len(blob), bytes_max)
             return blob
         return await self.read(f"/blob/{cid}", bytes_max)
 
@@ -159,7 +164,7 @@ class Transport:
             nonlocal size
             async for piece in stream:
                 start, size = size, size + len(piece)
-                _require_size(size, len(room))
+                require_size(size, len(room))
                 room[start:size] = piece
 
         status, body = await self._request("GET", f"/blob/{cid}", None, {}, 0, take=take)
@@ -192,7 +197,7 @@ class Transport:
                 file.truncate()
 
         async def take(stream: AsyncIterable[bytes]) -> None:
-            async for piece in _in_pieces(stream):
+            async for piece in gather_pieces(stream):
                 await trio.to_thread.run_sync(file.write, piece)
 
         status, body = await self._request("GET", path, None, headers, 0, start, take)
@@ -327,7 +332,7 @@ class Transport:
         take: Callable[[AsyncIterable[bytes]], Awaitable[None]] | None = None,
     ) -> tuple[Head, bytes]:
         content = body() if callable(body) else body
-        wait_s = ANSWER_S_MAX + (PULL_S_MAX if path.startswith("/transit/") else 0)
+        wait_s = ANSWER_S_MAX + (PULL_S_MAX if path.startswith(("/transit/", "/rounds/")) else 0)
         with self._failures():
             async with self._stream(verb, path, content, headers, wait_s) as response:
                 is_success = 200 <= response.status < 300
@@ -336,7 +341,8 @@ class Transport:
                 if take is not None and is_success:
                     await take(response.aiter_stream())
                     return head, b""
-                answer = await _read_all(response, bytes_max if is_success else ANSWER_BYTES_MAX)
+                answer_bytes_max = bytes_max if is_success else ANSWER_BYTES_MAX
+                answer = await join_pieces(response.aiter_stream(), answer_bytes_max)
         is_page = head[1].get(b"content-type", b"").startswith(b"text/html")
         if self.proxy is not None and is_page and (response.status == 403 or response.status > 500):
             # A proxy that inspects TLS opens the tunnel first, and refuses inside of it.
@@ -384,42 +390,6 @@ class Transport:
             content=body,
             extensions={"timeout": {"connect": CONNECT_S_MAX, **limits}},
         )
-
-
-async def _pieces(file: BinaryIO) -> AsyncIterator[bytes]:
-    file.seek(0)
-    while piece := await trio.to_thread.run_sync(file.read, PIECE_BYTES):
-        yield piece
-
-
-async def _parts(data: bytearray | memoryview) -> AsyncIterator[bytes]:
-    for start in range(0, len(data), PIECE_BYTES):
-        yield bytes(data[start : start + PIECE_BYTES])
-
-
-async def _in_pieces(stream: AsyncIterable[bytes]) -> AsyncIterator[bytearray]:
-    """The same bytes in larger pieces."""
-    piece = bytearray()
-    async for part in stream:
-        piece += part
-        if len(piece) >= PIECE_BYTES:
-            yield piece
-            piece = bytearray()
-    if piece:
-        yield piece
-
-
-async def _read_all(response: httpcore.Response, bytes_max: int) -> bytes:
-    data = BytesIO()  # It gives its bytes without a copy.
-    async for piece in response.aiter_stream():
-        data.write(piece)
-        _require_size(data.tell(), bytes_max)
-    return data.getvalue()
-
-
-def _require_size(size: int, bytes_max: int) -> None:
-    if size > bytes_max:
-        raise Invalid("answer_too_large", f"more than {bytes_max} bytes arrived")
 
 
 def _demands_token(body: bytes) -> bool:

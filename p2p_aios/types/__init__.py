@@ -7,7 +7,7 @@ Programs import these modules, so none of them moves. By subject:
 - coins and rewards: `money`, `contribution`, `oracle`;
 - learning: `model`, `learning`, `learning_events`, `aggregation`, `protection`, `rows`, `workload`,
   `model_records`, `pretrained`, `blob_checks`, `privacy`, `masking`, `shared_noise`;
-- studies: `studies`;
+- studies: `studies`, `rounds`;
 - compute jobs: `compute`, `audit`, `batches`, `trainings`;
 - storage and data: `storage`, `possession`, `grants`, `datasets`, `cardchecks`;
 - between nodes: `request`;
