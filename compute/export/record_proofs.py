@@ -10,9 +10,11 @@ from dataclasses import dataclass
 from typing import Annotated, Final, Protocol
 
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.studies.records import StudyStep
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.proofs import Trusted, check_finality, check_succession, trust_genesis
 from p2p_aios.trie.roots import verify_record
@@ -20,6 +22,7 @@ from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee, is_quorum
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.proof import FinalityProof, StateKey, TrieNodes
+from p2p_aios.types.studies import ROUND_STEPS_MAX
 from p2p_aios.units import Epoch, Height, PublicKey
 
 HANDOVERS_MAX: Final = 512
@@ -55,6 +58,9 @@ class ModelProofs:
     finality: FinalityProof
     records: Annotated[tuple[RecordPath, ...], Size(1, 1 << 20)]
     """After the block of `finality`."""
+    steps: Annotated[tuple[StudyStep, ...], Size(0, ROUND_STEPS_MAX), Since(6)] = ()
+    """Those of a study with rounds, which has too many for a path to each. The sites' signatures
+    bind them, except for their heights."""
 
 
 class Certified(Protocol):

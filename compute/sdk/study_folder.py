@@ -122,7 +122,7 @@ async def _open_result(client: Client, proven: ProvenStudy, key: KeyPair) -> byt
     if key.address != record.submitter:
         owner = format_address(record.submitter)
         raise Invalid("study_unreadable", f"only the key of {owner} opens the result of this study")
-    message = require(record.messages[0], "all have signed")
+    message = require(next(filter(None, record.messages), None), "some sites have signed")
     box = await client.get_blob(message, spec.message_bytes_max)
     return open_box(box, result_secret(key, spec))
 

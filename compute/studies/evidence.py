@@ -1,14 +1,15 @@
 """What ties a result to a chain: result → salted commitment → the sites' signatures → the
 record."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from compute.export.record_proofs import CertifiedState, ModelProofs, check_records, prove_records
+from p2p_aios.codec.cid import is_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.studies.queries import GetStudy, get_study
+from p2p_aios.ledger.studies.queries import GetStudy, StudySteps, get_study, list_steps
 from p2p_aios.ledger.studies.records import (
     AGREEMENTS,
     STUDIES,
@@ -22,7 +23,14 @@ from p2p_aios.ledger.studies.records import (
 )
 from p2p_aios.sdk import Client
 from p2p_aios.tables.names import quoted
-from p2p_aios.types.studies import StudyId, StudyStatus, result_digest
+from p2p_aios.types.studies import (
+    STEPS_MAX,
+    StudyId,
+    StudySite,
+    StudyStatus,
+    SubmitStudy,
+    result_digest,
+)
 from p2p_aios.units import Hash, Height
 
 T = TypeVar("T")
@@ -30,16 +38,24 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class ProvenStudy:
-    """A study whose result all sites have signed."""
+    """A study whose result all sites have signed, or with a quorum, all that were left."""
 
     record: StudyRecord
     agreement: StudyAgreement
     steps: tuple[StudyStep, ...]
+    """In a study with rounds, their heights are not proven, and so are 0."""
     block: CertifiedState
 
     @property
     def chain_id(self) -> Hash:
         return self.block.header.chain_id
+
+    @property
+    def signers(self) -> tuple[StudySite, ...]:
+        """The sites that have signed: those that have answered the last step."""
+        absent = self.steps[-1].absent if self.steps else ()
+        sites = enumerate(self.agreement.spec.sites)
+        return tuple(site for place, site in sites if place not in absent)
 
     def check_result(self, salted: bytes) -> None:
         """Raises Invalid(`study_unproven`)."""
@@ -48,12 +64,19 @@ class ProvenStudy:
 
 
 async def prove_study(client: Client, study: StudyId, *, from_genesis: bool = True) -> ModelProofs:
+    listed: list[StudyStep] = []
+
     async def find_keys(height: Height) -> list[bytes]:
         record = (await client.read(get_study, GetStudy(id=study), height)).record
+        if record.rounds is not None:
+            listed.extend(await _fetch_steps(client, record))
+            return [AGREEMENTS.prefix + study]
         steps = (STUDY_STEPS.prefix + step_key(study, step) for step in range(record.step))
         return [AGREEMENTS.prefix + study, *steps]
 
-    return await prove_records(client, STUDIES.prefix + study, find_keys, from_genesis=from_genesis)
+    key = STUDIES.prefix + study
+    proofs = await prove_records(client, key, find_keys, from_genesis=from_genesis)
+    return replace(proofs, steps=tuple(listed))
 
 
 def check_study(proofs: ModelProofs, study: StudyId) -> ProvenStudy:
@@ -66,17 +89,48 @@ def check_study(proofs: ModelProofs, study: StudyId) -> ProvenStudy:
     if record.status is not StudyStatus.DONE or record.id != study:
         raise Invalid("study_unproven", "the study has no result that all sites have signed")
     agreement = _present(block.state.get(AGREEMENTS, study))
-    steps = [_present(block.state.get(STUDY_STEPS, step_key(study, n))) for n in range(record.step)]
+    if agreement.spec.rounds is None:
+        keys = (step_key(study, number) for number in range(record.step))
+        steps = tuple(_present(block.state.get(STUDY_STEPS, key)) for key in keys)
+    else:
+        steps = tuple(replace(step, height=Height(0)) for step in proofs.steps)
     transcript = first_transcript(agreement)
-    for step in steps:
-        transcript = next_transcript(transcript, step.commitment, step.messages)
+    for number, step in enumerate(steps):
+        _check_roster(agreement.spec, step, number)
+        transcript = next_transcript(transcript, step.commitment, step.by_place)
     digest = result_digest(block.header.chain_id, study, transcript, _present(record.commitment))
     signed = filter(None, record.signatures)
     signers = {address_of(by.signer) for by in signed if is_signed(by.signer, digest, by.signature)}
-    for site in agreement.spec.sites:
+    proven = ProvenStudy(record, agreement, steps, block)
+    for site in proven.signers:
         if site.address not in signers:
             raise Invalid("study_unproven", f"site {quoted(site.name)} has not signed this study")
-    return ProvenStudy(record, agreement, tuple(steps), block)
+    return proven
+
+
+async def _fetch_steps(client: Client, record: StudyRecord) -> list[StudyStep]:
+    """Not with `client.read`: a client that checks would ask for a proof of each."""
+    steps: list[StudyStep] = []
+    for first in range(0, record.step, STEPS_MAX):
+        steps += await client.request(list_steps.name, StudySteps, id=record.id.hex(), first=first)
+    return steps[: record.step]
+
+
+def _check_roster(spec: SubmitStudy, step: StudyStep, number: int) -> None:
+    if spec.rounds is None and not step.absent:
+        return
+    places = step.by_place
+    absent = tuple(place for place, message in enumerate(places) if message is None)
+    # The transcript joins the CIDs. Only real ones cannot be read from it in a second way.
+    if (
+        len(places) != len(spec.sites)
+        or absent != step.absent
+        or not all(map(is_cid, step.messages))
+    ):
+        raise Invalid("study_unproven", f"step {number} does not fit the sites of the study")
+    least = (spec.rounds.quorum if spec.rounds else 0) or len(spec.sites)
+    if len(step.messages) < least:
+        raise Invalid("study_unproven", f"fewer than {least} sites have answered step {number}")
 
 
 def _present(record: T | None) -> T:

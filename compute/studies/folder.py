@@ -279,11 +279,14 @@ def _methods(proven: ProvenStudy, result: StudyResult) -> str:
 
 
 def _signers(proven: ProvenStudy) -> TextTable:
-    sites = [(site.name, format_address(site.address)) for site in proven.agreement.spec.sites]
+    sites = [(site.name, format_address(site.address)) for site in proven.signers]
     note = (
         f"Study {proven.record.id.hex()} on chain {proven.chain_id.hex()}. “aios verify study” "
         "checks this page against their signatures. It cannot show that their rows are true."
     )
+    if absent := [site for site in proven.agreement.spec.sites if site not in proven.signers]:
+        names = ", ".join(in_quotes(site.name) for site in absent)
+        note += f" Absent at the end, and so without a signature: {names}."
     return TextTable("The sites that signed", ("Name, by the submitter", "Account"), sites, note)
 
 

@@ -1,7 +1,7 @@
 """Checks the folder of a study without a node, for `aios verify study`.
 
 1. The proofs lead from a committee to the study, and each site has signed request, steps and
-   result.
+   result. With a quorum, each site that has answered the last step.
 2. The report and the tables follow from that result (`study_files`).
 3. With the study's key, each question and the result follow from the totals, to the bit.
 """
@@ -124,8 +124,12 @@ def compare_study(
     ask_node = prove_again and partial(_compare_record, proven, prove_again)
     findings.trusts = confirm_anchor(proven.block, trusted, "study", ask_node)
     shown = files.present_study(proven, files.read_result(folder, proven)[1])
-    findings.sites = proven.agreement.spec.sites
-    findings.checked.append(f"{files.RESULT_FILE}, against the signature of each site")
+    findings.sites = proven.signers
+    signed, named = len(proven.signers), len(proven.agreement.spec.sites)
+    whose = (
+        "signature of each site" if signed == named else f"signatures of {signed} of {named} sites"
+    )
+    findings.checked.append(f"{files.RESULT_FILE}, against the {whose}")
     own = {files.MANIFEST_FILE, files.RESULT_FILE, files.PROOFS_FILE}
     own |= compare_presented(folder, shown, "the signed result", findings)
     if shown.has_model:

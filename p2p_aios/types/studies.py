@@ -23,7 +23,9 @@ STEPS_MAX: Final = 256
 ROUND_STEPS_MAX: Final = 16_384
 """The most steps of a study with `rounds`."""
 OFFERED_KINDS_MAX: Final = 128
-"""Each version of a kind counts. Version 1 of the chapter allows only 32."""
+"""Each version of a kind counts."""
+FIRST_KINDS_MAX: Final = 32
+"""Likewise, under version 1 of the chapter."""
 PROGRESS_BYTES_MAX: Final = 512
 MESSAGE_BYTES_MAX: Final = 4 << 20
 """Of one site in one step, and of a result, unless the study states more."""
@@ -71,14 +73,14 @@ class RoundTerms:
     """So many sites suffice for a step: at least 2, and not all. 0: each step waits for all."""
     patience: Annotated[int, Range(0, 2**32)] = 0
     """The blocks for which a step waits for the others once a quorum has answered. At least 1 with
-    a quorum, otherwise 0."""
+    a quorum."""
 
 
 @dataclass(frozen=True, slots=True)
 class OfferStudies(Action, tag=170, since=3):
     """A site says which studies may name it. Without kinds, it takes no further ones."""
 
-    kinds: Annotated[tuple[StudyKind, ...], Size(0, OFFERED_KINDS_MAX), Widened(6, 32)]
+    kinds: Annotated[tuple[StudyKind, ...], Size(0, OFFERED_KINDS_MAX), Widened(6, FIRST_KINDS_MAX)]
     submitters: Annotated[tuple[Address, ...], Size(0, 64)]
     """Beside its own account."""
     key: BoxKey

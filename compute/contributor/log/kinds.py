@@ -11,7 +11,7 @@ from p2p_aios.types.compute import DeclineJob, ReportWorker
 from p2p_aios.types.job_work import TrainingPart
 from p2p_aios.types.learning import DecideTask, DeclineSeat, RevealUpdate
 from p2p_aios.types.sites import DescribeSite
-from p2p_aios.types.studies import StopStudy
+from p2p_aios.types.studies import LeaveNote, StopStudy
 from p2p_aios.units import ZERO_HASH, Cid
 
 UNSIGNED: Final = ("Blob", "Failure", "State")
@@ -23,6 +23,7 @@ FROM_ROWS: Final = {
     "SubmitReceipt": "result of a job",
     "AnswerStep": "masked answer",
     "SignResult": "encrypted result",
+    "LeaveNote": "note on a study's rounds",
     "Blob": "earlier file, sent again",
 }
 REASONS: Final = {
@@ -108,6 +109,8 @@ def _detail_of(action: Action) -> str:
             return "is back" if action.is_running else "stops"
         case StopStudy():
             return action.cause.name.lower()
+        case LeaveNote():
+            return action.purpose.name.lower().replace("_", " ")
         case DescribeSite():
             return "; ".join(f"{it.name} ({', '.join(it.columns)})" for it in action.tables)
     return ""

@@ -5,6 +5,7 @@ Events say when to look, and only proofs are believed. Without events, each step
 
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -15,9 +16,11 @@ from compute.contributor.standalone.errands import Errand, NodeVisit
 from compute.contributor.studies.attending import AttendedStudy
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import list_journals
+from compute.studies.registry import has_rounds
 from compute.studies.sealing import box_key, offer_secret
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.studies.records import NAME, SITE_OFFERS, STUDIES
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.types.event import Event
@@ -87,16 +90,28 @@ class OfferedSite:
                 self._open[id] = AttendedStudy(self.holdings, id)
         self._looked.set()
         await self._close_ended(visit)
-        if (listed.offer != self._offer) if listed else self._offer.kinds:
+        offer = await self._fit_offer(visit, listed.offer if listed else None)
+        if (listed.offer != offer) if listed else offer.kinds:
             with visit.contact.patiently():
                 await require_chapter(visit.client, NAME, 1, "a site")
-            return self._offer
+            return offer
         if not self._is_offered:
             self._is_offered = True
             kinds = ", ".join(self.holdings.studies.offered_names)
             log.info("studies on offer: %s", kinds or "none")
             self._offered()
         return None
+
+    async def _fit_offer(self, visit: NodeVisit, listed: OfferStudies | None) -> OfferStudies:
+        """Leave out the versions with rounds, until the chain has the rules for them."""
+        kinds = tuple(kind for kind in self._offer.kinds if not has_rounds(kind))
+        if listed == self._offer or kinds == self._offer.kinds:
+            return self._offer
+        chapters = (await visit.watch.prove(ACTIVE)).record
+        editions = chapters.editions if chapters else ()
+        if any(edition.chapter == NAME and edition.version >= 2 for edition in editions):
+            return self._offer
+        return replace(self._offer, kinds=kinds)
 
     async def _close_ended(self, visit: NodeVisit) -> None:
         for journal in list_journals(self.holdings.folder):

@@ -10,6 +10,8 @@ import { readCohort } from "./derived.js";
 import { ModelLineage } from "./learning/models.js";
 
 const PAGES = { cursor: "before", placeOf: ({ number }) => number, rows: 25 };
+/** Half of what `study.steps` answers with. The table of a long study moves on by so many. */
+const STEPS_STRIDE = 128;
 /** By status: [its colour, its meaning, what a site has done that is not awaited]. */
 const STATUSES = {
   joining: ["", "All sites must agree first", "agreed"],
@@ -84,17 +86,20 @@ export function StudyPage({ path: [id = ""] }) {
 
 function Study({ record, record: { id, status, ended }, agreement: { spec, joins }, awaited, model }) {
   const fate = ended === null ? "locked" : status === "done" ? "paid to the sites in equal shares" : "returned";
+  const signers = record.sites.length - record.absent.length;
+  const isPartial = status === "done" && record.absent.length > 0;
+  const meaning = isPartial ? `${signers} of ${record.sites.length} sites have signed the result` : STATUSES[status][1];
   const { condition, lines } = readCohort(spec.cohort);
   return html`
     <${Page} kind="Study" title=${Name(spec.kind)} id=${id}>
       <${Figures}>
-        <${Figure} name="Status" value=${Status(record)} note=${STATUSES[status][1]} />
+        <${Figure} name="Status" value=${Status(record)} note=${meaning} />
         <${Figure} name="Complete steps" value=${count(record.step)} note=${`At most ${count(spec.steps_max)}`} />
         <${Figure} name=${ended === null ? "Deadline" : "End"} value=${`Block ${count(ended ?? record.deadline)}`} />
       <//>
       ${status === "done" && record.statement && html`
         <${Card} title="Model">
-          <p>${model ? html`Published as <${ModelLineage} number=${model} />, with scores as stated by the sites.` : "All sites have agreed that the submitter may publish it."}</p>
+          <p>${model ? html`Published as <${ModelLineage} number=${model} />, with scores as stated by the sites.` : `${isPartial ? "The sites that signed" : "All sites"} have agreed that the submitter may publish it.`}</p>
         <//>
       `}
       <${Sites} record=${record} sites=${spec.sites} joins=${joins} awaited=${awaited} />
@@ -105,6 +110,7 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
           ["Purpose", spec.purpose ? html`<${Quote} text=${spec.purpose} />` : null],
           ["Table", spec.table || null],
           ["Version of the algorithm", spec.kind.version],
+          ["Quorum", spec.rounds?.quorum ? `${plural(spec.rounds.quorum, "site")}, which wait ${plural(spec.rounds.patience, "block")} for the others` : null],
           ["Settings", html`<${Quote} text=${readable(spec.settings)} />`],
           ["Derived columns", lines.length ? lines.map((line) => html`<div><${Quote} text=${line} /></div>`) : null],
           ["Cohort", condition ? html`<${Quote} text=${condition} />` : "All rows"],
@@ -112,7 +118,7 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
           ["Budget", Number(spec.budget) === 0 ? null : html`<${Amount} units=${spec.budget} />, ${fate}`],
         ]} />
       <//>
-      <${Steps} id=${id} />
+      <${Steps} id=${id} sites=${spec.sites} complete=${record.step} hasQuorum=${Boolean(spec.rounds?.quorum)} />
       <${Card} title="Result" mark=${null}>
         <p>The result, or the reason of a site that stops, is encrypted to the submitter, who gets it with:</p>
         <${Command} text=${`aios study follow ${id.slice(0, 16)} -o result`} />
@@ -121,14 +127,15 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
   `;
 }
 
-function Sites({ record: { status, stop, stopped_by: stopper, messages }, sites, joins, awaited }) {
+function Sites({ record: { status, stop, stopped_by: stopper, messages, absent }, sites, joins, awaited }) {
   const stateAt = (place) => {
     if (awaited.includes(sites[place].address)) return "awaited";
     if (sites[place].address === stopper) return stop ? "stopped" : "removed";
+    if (absent.includes(place) && messages[place] === null) return "absent";
     if (status === "expired" && joins.every(Boolean) && messages[place] === null) return "no_answer";
     return STATUSES[status][2] ?? (joins[place] ? "agreed" : "not_agreed");
   };
-  const colours = { awaited: "", not_agreed: "", stopped: "bad", removed: "bad", no_answer: "bad" };
+  const colours = { awaited: "", not_agreed: "", absent: "", stopped: "bad", removed: "bad", no_answer: "bad" };
   const columns = [
     ["Site", (place) => Name(sites[place])],
     ["Account", (place) => html`<${Id} page="account" id=${sites[place].address} />`],
@@ -150,11 +157,16 @@ const STEP_COLUMNS = [
   ["Block", ([, { height }]) => html`<${Height} height=${height} />`, "number"],
 ];
 
-const Steps = ({ id }) => html`
-  <${Card} title="Steps" note="the newest first">
-    <${Answer} of=${useRead("study.steps", { id }, onBlock)}>${(steps) => html`
-      <${Table} label="Steps" isNarrow rows=${[...steps.entries()].reverse()} columns=${STEP_COLUMNS} keyOf=${([number]) => number}
-        empty="No step is complete." />
-    `}<//>
-  <//>
-`;
+function Steps({ id, sites, complete, hasQuorum }) {
+  const first = Math.max(0, Math.ceil(complete / STEPS_STRIDE) - 2) * STEPS_STRIDE;
+  const nameAbsent = ([, { absent }]) => Name({ name: absent.map((place) => sites[place].name).join(", ") || "–" });
+  const columns = hasQuorum ? [...STEP_COLUMNS, ["Absent", nameAbsent]] : STEP_COLUMNS;
+  return html`
+    <${Card} title="Steps" note=${first ? `from step ${count(first)} on, the newest first` : "the newest first"}>
+      <${Answer} of=${useRead("study.steps", first ? { id, first } : { id }, onBlock)}>${(steps) => html`
+        <${Table} label="Steps" isNarrow rows=${steps.map((step, index) => [first + index, step]).reverse()} columns=${columns}
+          keyOf=${([number]) => number} empty="No step is complete." />
+      `}<//>
+    <//>
+  `;
+}

@@ -3,13 +3,15 @@
 import { concatBytes, eightBytes, hexToBytes, parseAddress } from "./codec.js";
 import { count, newestFirst } from "./lists.js";
 
+const STEPS_MAX = 256;
+
 export const STUDY_VIEWS = {
   "study.get": async (state, { id }) => {
     const [record, agreement] = await Promise.all([getStudy(state, id), state.get("StudyAgreement", hexToBytes(id))]);
     if (record === null) return null;
-    const parts = record.status === "joining" ? agreement.joins : record.messages;
+    const isAwaited = (place) => (record.status === "joining" ? agreement.joins[place] === null : isDue(record, place));
     const model = (await state.get("StudyCount", hexToBytes(id)))?.count ?? null;
-    return { record, agreement, model, awaited: record.sites.filter((_, place) => record.ended === null && parts[place] === null) };
+    return { record, agreement, model, awaited: record.sites.filter((_, place) => record.ended === null && isAwaited(place)) };
   },
   "study.list": async (state, asked) => {
     const name = asked.account ? parseAddress(asked.account) : new Uint8Array();
@@ -26,8 +28,14 @@ export const STUDY_VIEWS = {
   "study.steps": async (state, { id, first = 0 }) => {
     const record = await getStudy(state, id);
     const getStep = (step) => state.get("StudyStep", concatBytes(hexToBytes(id), eightBytes(step).slice(-2)));
-    return record && Promise.all(count(first, record.step).map(getStep));
+    return record && Promise.all(count(first, Math.min(record.step, first + STEPS_MAX)).map(getStep));
   },
 };
+
+/** Whether the open step waits for a site: `list_awaited` in `closing.py`. */
+function isDue({ messages, absent, role, notes }, place) {
+  const isBack = role === "roll_call" && ["returned", "needs_state"].includes(notes[place]?.purpose);
+  return messages[place] === null && (role === "opens_round" || isBack || !absent.includes(place));
+}
 
 const getStudy = (state, id) => state.get("StudyRecord", hexToBytes(id));

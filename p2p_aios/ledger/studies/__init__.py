@@ -1,4 +1,4 @@
 """The chapter of studies.
 
-Read in this order: `records`, `sites`, `submission`, `steps`, `ending`, `publishing`.
+Read in this order: `records`, `sites`, `submission`, `steps`, `closing`, `ending`, `publishing`.
 """

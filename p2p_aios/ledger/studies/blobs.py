@@ -1,16 +1,18 @@
 """The blobs of studies: which nodes keep, and which they wait for."""
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import Final
 
 from p2p_aios.ledger.blobs import Keeper, KeptBlobs, Uploader
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import lists
 from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES, STUDY_STEPS, StudyRecord, step_key
-from p2p_aios.types.studies import StudyId, StudyStatus
+from p2p_aios.types.studies import STEPS_MAX, StudyId, StudyStatus
 
 LATEST_STUDIES: Final = 256
-"""The sites of an older study upload within the quotas of their accounts."""
+"""Of all, and again of those with rounds, which last longer. The sites of an older study upload
+within the quotas of their accounts."""
 
 
 def list_uploaders(state: State) -> Iterator[Uploader]:
@@ -21,8 +23,12 @@ def list_uploaders(state: State) -> Iterator[Uploader]:
 
 
 def _latest(state: State) -> list[StudyId]:
-    numbers = range(lists.count_of(state, lists.ALL), 0, -1)[:LATEST_STUDIES]
-    return [lists.listed(state, lists.ALL, number) for number in numbers]
+    ids = (
+        lists.listed(state, name, number)
+        for name in (lists.ALL, lists.WITH_ROUNDS)
+        for number in range(lists.count_of(state, name), 0, -1)[:LATEST_STUDIES]
+    )
+    return list(dict.fromkeys(ids))
 
 
 def _study_blobs(state: State, study: StudyRecord, recorded: int) -> KeptBlobs:
@@ -30,7 +36,11 @@ def _study_blobs(state: State, study: StudyRecord, recorded: int) -> KeptBlobs:
     messages = list(filter(None, study.messages))
     spec = state.require(AGREEMENTS, study.id).spec
     inputs = {*messages, spec.attachment} if spec.attachment else {*messages}
-    for step in range(max(0, recorded - 1) // len(study.sites), study.step):
+    first = max(0, recorded - 1) // len(study.sites)
+    # The steps before the rounds are among the early ones, and those after them among the late.
+    early = range(first, min(study.kept_from, STEPS_MAX))
+    late = range(max(first, study.kept_from), study.step)
+    for step in chain(early, late):
         inputs.update(state.require(STUDY_STEPS, step_key(study.id, step)).messages)
     progress = 1 + study.step * len(study.sites) + len(messages)
     results = messages[:1] if study.status is StudyStatus.DONE else []

@@ -6,9 +6,19 @@ from typing import Any, Final
 from p2p_aios.codec import schema
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, free_if, keep_state, on_chain, on_state
+from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.models import published_bytes
 from p2p_aios.ledger.membership.guards import only_members
-from p2p_aios.ledger.studies import blobs, ending, publishing, records, sites, steps, submission
+from p2p_aios.ledger.studies import (
+    blobs,
+    closing,
+    ending,
+    publishing,
+    records,
+    sites,
+    steps,
+    submission,
+)
 from p2p_aios.ledger.studies.queries import QUERIES
 from p2p_aios.types import studies
 from p2p_aios.types.model_records import PublishModel
@@ -34,9 +44,16 @@ def _prepaid(action: type[steps.SiteAction], weight: int) -> Rule[Any]:
 
 
 def _study_bytes(spec: studies.SubmitStudy) -> int:
-    """The actions of the sites. A large result costs as many messages as it could fill."""
+    """The actions of the sites. A large result or upload costs as many messages as it fills."""
     further = (spec.message_bytes_max - 1) // studies.MESSAGE_BYTES_MAX
+    if spec.rounds is not None:
+        further += (spec.rounds.upload_bytes - 1) // studies.MESSAGE_BYTES_MAX
     return len(spec.sites) * (SITE_BYTES + spec.steps_max * ANSWER_BYTES) + further * ANSWER_BYTES
+
+
+def _end_block(env: Environment) -> None:
+    closing.close_lapsed(env)
+    ending.close_due(env)
 
 
 STUDY_CHAPTER: Final = Chapter(
@@ -107,4 +124,15 @@ STUDY_CHAPTER: Final = Chapter(
     keepers=(blobs.STUDY_KEEPER,),
     uploaders=blobs.list_uploaders,
 )
-STUDY_CHAPTER_2: Final = replace(STUDY_CHAPTER, version=2, schema=6, upgrade=keep_state)
+STUDY_CHAPTER_2: Final = replace(
+    STUDY_CHAPTER,
+    version=2,
+    schema=6,
+    rules=(
+        *STUDY_CHAPTER.rules,
+        replace(_prepaid(studies.LeaveNote, weights.RECORD // 2), senders=("site",)),
+    ),
+    end_block=_end_block,
+    upgrade=keep_state,
+)
+"""Adds rounds, and larger offers. The rules are shared: its schema keeps these from version 1."""

@@ -1,7 +1,7 @@
-"""The end of a study. Only a result that all sites have signed is paid, and it earns no Pash."""
+"""The end of a study. Only a signed result is paid, and it earns no Pash."""
 
 from dataclasses import replace
-from typing import Final
+from functools import partial
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
@@ -12,11 +12,6 @@ from p2p_aios.ledger.studies.records import SITE_OFFERS, STUDIES, StudyRecord, r
 from p2p_aios.ledger.table import number_key
 from p2p_aios.types.studies import CancelStudy, StudyEnded, StudyStatus
 from p2p_aios.units import Address, Amount
-
-CLOSED_SITES: Final = 256
-"""A block closes studies until they have so many sites together. The rest waits for the next."""
-_BACKLOG: Final = b"backlog"
-"""The count of earlier blocks whose studies may not all be closed."""
 
 
 def check_cancel(state: State, sender: Address, action: CancelStudy) -> StudyRecord:
@@ -41,7 +36,7 @@ def end_study(env: Environment, study: StudyRecord, status: StudyStatus) -> None
     event = StudyEnded(study.id, study.submitter, study.sites, status, share, refund)
     for account, amount in event.payments():
         credit(env.state, account, amount)
-    ended = replace(study, status=status, locked=Amount(0), ended=env.context.height)
+    ended = replace(study, status=status, locked=Amount(0), ended=env.context.height, closes=None)
     env.state.put(STUDIES, study.id, ended)
     env.events.append(event)
     if status is not StudyStatus.EXPIRED:
@@ -50,20 +45,15 @@ def end_study(env: Environment, study: StudyRecord, status: StudyStatus) -> None
 
 def close_due(env: Environment) -> None:
     """End the studies whose deadline has come, and free the places of all that have ended."""
-    state, work = env.state, 0
-    height = env.context.height - lists.count_of(state, _BACKLOG)
-    while height <= env.context.height and work < CLOSED_SITES:
-        if (id := lists.pop(state, number_key(height))) is None:
-            height, work = height + 1, work + 1
-            continue
-        study = state.require(STUDIES, id)
-        work += len(study.sites)
-        if study.status.is_open:
-            if study.deadline > height:  # This was the limit for joining, and all have joined.
-                continue
-            end_study(env, study, StudyStatus.EXPIRED)
-        for address in study.sites:
-            site = state.require(SITE_OFFERS, address)
-            others = tuple(other for other in site.open if other != id)
-            state.put(SITE_OFFERS, address, replace(site, open=others))
-    lists.put_count(state, _BACKLOG, env.context.height + 1 - height)
+    lists.work_off(env.state, b"", env.context.height, partial(_close, env))
+
+
+def _close(env: Environment, study: StudyRecord, due: int) -> None:
+    if study.status.is_open:
+        if study.deadline > due:  # This was the limit for joining, and all have joined.
+            return
+        end_study(env, study, StudyStatus.EXPIRED)
+    for address in study.sites:
+        site = env.state.require(SITE_OFFERS, address)
+        others = tuple(other for other in site.open if other != study.id)
+        env.state.put(SITE_OFFERS, address, replace(site, open=others))

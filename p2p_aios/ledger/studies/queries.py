@@ -7,7 +7,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.query import newest_first, query
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.studies import lists, records
+from p2p_aios.ledger.studies import closing, lists, records
 from p2p_aios.ledger.studies.records import STUDIES, SiteOffer, StudyRecord, StudyStep, step_key
 from p2p_aios.ledger.table import Count
 from p2p_aios.params import Params
@@ -84,8 +84,11 @@ def get_study(state: State, _: Params, asked: GetStudy) -> StudyView | None:
     if (study := state.get(STUDIES, asked.id)) is None:
         return None
     agreement = state.require(records.AGREEMENTS, asked.id)
-    parts = agreement.joins if study.status is StudyStatus.JOINING else study.messages
-    awaited = tuple(site for site, part in zip(study.sites, parts, strict=True) if part is None)
+    if study.status is StudyStatus.JOINING:
+        places = [place for place, join in enumerate(agreement.joins) if join is None]
+    else:
+        places = closing.list_awaited(study)
+    awaited = tuple(study.sites[place] for place in places)
     model = lists.count_of(state, study.id) or None
     return StudyView(study, agreement, awaited if study.status.is_open else (), model)
 
@@ -116,10 +119,10 @@ def get_tables(state: State, _: Params, asked: GetStudySite) -> DescribedSite | 
 
 @query("study.steps", ListStudySteps, StudySteps, absent=_no_study)
 def list_steps(state: State, _: Params, asked: ListStudySteps) -> StudySteps | None:
-    """The complete steps of a study, from `first` on."""
+    """The complete steps of a study, from `first` on: at most 256."""
     if (study := state.get(STUDIES, asked.id)) is None:
         return None
-    steps = range(asked.first, study.step)
+    steps = range(asked.first, study.step)[:STEPS_MAX]
     return tuple(state.require(records.STUDY_STEPS, step_key(study.id, step)) for step in steps)
 
 

@@ -17,6 +17,7 @@ from p2p_aios.types.studies import (
     JoinStudy,
     LeaveNote,
     OfferStudies,
+    RoundTerms,
     StepNumber,
     StepProgress,
     StepRole,
@@ -140,6 +141,13 @@ class StudyRecord:
     """The latest that a site has sent with an answer."""
     notes: Annotated[tuple[LeaveNote | None, ...], Size(0, SITES_MAX), Since(6)] = ()
     """The latest of each site since the round has opened. Empty if there is none."""
+    rounds: Annotated[RoundTerms | None, Since(6)] = None
+    """As in `SubmitStudy`, so that an answer need not read the agreement."""
+
+    @property
+    def quorum(self) -> int:
+        """0 if each step waits for all sites."""
+        return self.rounds.quorum if self.rounds else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,8 +168,8 @@ AGREEMENTS: Final = table(b"\x72", StudyAgreement)
 STUDY_STEPS: Final = table(b"\x73", StudyStep)
 """By `step_key`."""
 STUDY_COUNTS: Final = table(b"\x74", StudyCount)
-"""By the name of a list: its length. By study and address: the late actions of a site. By study:
-the number of its published model."""
+"""By the name of a list: its length. By study and address: the late actions and notes of a site.
+By study: the number of its published model. `lists` and `closing` have some more."""
 LISTED_STUDIES: Final = table(b"\x75", ListedStudy)
 """By the name of a list, and the `number_key` of a place in it."""
 SITE_PRESENCES: Final = table(b"\x76", SitePresence)

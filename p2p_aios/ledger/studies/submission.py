@@ -15,6 +15,7 @@ from p2p_aios.ledger.studies import lists, records
 from p2p_aios.ledger.studies.records import SITE_OFFERS, SITE_STUDIES_MAX, SiteOffer
 from p2p_aios.ledger.table import number_key
 from p2p_aios.types.studies import (
+    STEPS_MAX,
     OfferStudies,
     StudyParameters,
     StudyStatus,
@@ -36,10 +37,12 @@ def named_members(_: State, __: Address, spec: SubmitStudy) -> Iterator[tuple[Ad
 
 
 def check_submission(state: State, sender: Address, spec: SubmitStudy) -> None:
-    """Raises Invalid: `study_too_long`, `site_repeated`, `study_not_offered`, `site_busy`."""
+    """Raises Invalid: `study_too_long`, `quorum_malformed`, `site_repeated`, `study_not_offered`,
+    `site_busy`."""
     most = read_parameters(state, records.NAME, StudyParameters).blocks_max
     if spec.blocks > most:
         raise Invalid("study_too_long", f"a study may last {most} blocks, not {spec.blocks}")
+    _check_terms(spec)
     named: set[bytes | str] = set()
     for site in spec.sites:
         try:
@@ -50,6 +53,19 @@ def check_submission(state: State, sender: Address, spec: SubmitStudy) -> None:
             message = f"the site {site.name!r} ({format_address(site.address)}) {fault.message}"
             raise Invalid(fault.code, message, *fault.traits) from None
         named |= {site.address, site.name}
+
+
+def _check_terms(spec: SubmitStudy) -> None:
+    if spec.rounds is None:
+        if spec.steps_max > STEPS_MAX:
+            why = f"a study without rounds may have {STEPS_MAX} steps, not {spec.steps_max}"
+            raise Invalid("study_too_long", why)
+    elif quorum := spec.rounds.quorum:
+        if not 2 <= quorum < len(spec.sites):
+            why = f"a quorum is at least 2 and less than all {len(spec.sites)} sites, not {quorum}"
+            raise Invalid("quorum_malformed", why)
+        if not spec.rounds.patience:
+            raise Invalid("quorum_malformed", "a quorum needs a patience of at least one block")
 
 
 def _may_ask(state: State, sender: Address, offer: OfferStudies) -> bool:
@@ -95,6 +111,7 @@ def submit_study(env: Environment, sender: Address, spec: SubmitStudy) -> None:
         commitment=None,
         messages=nothing,
         signatures=nothing,
+        rounds=spec.rounds,
     )
     state.put(records.STUDIES, id, study)
     state.put(records.AGREEMENTS, id, records.StudyAgreement(spec, nothing))
@@ -103,4 +120,6 @@ def submit_study(env: Environment, sender: Address, spec: SubmitStudy) -> None:
         state.put(SITE_OFFERS, address, replace(site, open=(*site.open, id)))
     for name in dict.fromkeys((lists.ALL, number_key(study.deadline), sender, *sites)):
         lists.push(state, name, id)
+    if spec.rounds is not None:
+        lists.push(state, lists.WITH_ROUNDS, id)
     env.events.append(StudySubmitted(id, sender, sites, spec.kind, spec.budget))

@@ -14,7 +14,7 @@ from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapters import CLOSED_EDITIONS, FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.studies import blobs, ending, queries, records
+from p2p_aios.ledger.studies import blobs, lists, queries, records
 from p2p_aios.ledger.studies.steps import LATE_ACTIONS_MAX
 from p2p_aios.types import studies
 from p2p_aios.types.action import Action
@@ -212,7 +212,7 @@ def test_the_block_of_the_deadline_is_the_last(blocks: int, status: StudyStatus)
 
 
 def test_a_block_expires_only_a_few_and_forgets_none(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ending, "CLOSED_SITES", 6)
+    monkeypatch.setattr(lists, "CLOSED_SITES", 6)
     world = Consortium(waiting=2)
     world.block(*(world.transaction(ALICE, request(), nonce=n) for n in range(1, 7)))
     ended = [sum(isinstance(e, studies.StudyEnded) for e in world.blocks(1)) for _ in range(6)]

@@ -109,8 +109,12 @@ class Shapes:
             since = versions.of_field(hints[field.name])
             # Older bytes lack such a field, so its default is a part of their meaning.
             default = f" = {field.default!r}" if since > 1 else ""
-            form = f"{field.name} {self.name(hints[field.name])}{default}"
-            section[str(place)] = Entry(form, since=since)
+            name = self.name(hints[field.name])
+            if widened := versions.of_limit(hints[field.name]):
+                name, _, most = name.removesuffix(")").rpartition("..")
+                name += f"..{widened.former_most})"
+                section[f"{place} up to {most}"] = Entry("widened", since=widened.version)
+            section[str(place)] = Entry(f"{field.name} {name}{default}", since=since)
         return section
 
 

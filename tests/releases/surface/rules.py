@@ -32,7 +32,7 @@ LOCAL = re.compile(
     r"|.*(_VERSION|:LIFETIME_BLOCKS|:UNWRITTEN_BYTES)$"
 )
 """Except these, as `module:NAME`: caches, limits of one node or client, and newest versions."""
-RENAMED = {"DEFAULT_WORK": "USUAL_WORK"}
+RENAMED = {"DEFAULT_WORK": "USUAL_WORK", "FIRST_KINDS_MAX": "OFFERED_KINDS_MAX"}
 """For a number with a new name: the one that it has in the locks."""
 SEPARATORS = {"signatures and seals": ("signing_digest",), "draws": ("draw_seed", "draw_target")}
 """The functions that take the purpose of a hash as text."""

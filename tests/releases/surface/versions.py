@@ -36,3 +36,9 @@ def of_chapter(chapter) -> int:
 
 def of_tagged(member: type) -> int:
     return member.SINCE if marks else 1
+
+
+def of_limit(annotation):
+    """The mark `Widened` of a field, or None."""
+    held = getattr(annotation, "__metadata__", ())
+    return next((mark for mark in held if type(mark).__name__ == "Widened"), None)

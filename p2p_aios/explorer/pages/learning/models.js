@@ -84,7 +84,7 @@ const Stated = ({ metrics, guarantee }) => html`
       ...metrics.map(({ name }) => [titleOf(name), figureOf({ metrics }, name)]),
       ["Differential privacy", guarantee ? guaranteeText(guarantee) : "None"],
     ]} />
-    <p class="note">All sites of its study have signed these figures together with these weights. That does not show that they are true, so policies treat the model as imported.</p>
+    <p class="note">All sites that stayed in its study to the end have signed these figures together with these weights. That does not show that they are true, so policies treat the model as imported.</p>
   <//>
 `;
 
