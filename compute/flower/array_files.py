@@ -1,4 +1,4 @@
-"""Named arrays in a safetensors file, read and written in pieces so that any size needs little memory.
+"""Named arrays in a safetensors file, read and written in pieces, so that memory stays flat.
 
 The safetensors library wants all arrays at once, and forgets their order. This module imports
 nothing of AIOS, because `host` loads it in the environment of an app.

@@ -1,15 +1,19 @@
 """The pure step of a study: from the totals so far to the next question, or to the result."""
 
-import decimal
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import Field, fields, replace
 from itertools import repeat
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final, get_args
 
 import numpy as np
 
+from compute.privacy.masks import derive_key
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, SumQuestion, together
+from compute.studies.arithmetic import DECIMALS as DECIMALS
+from compute.studies.arithmetic import concluding
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
 from compute.studies.cohort import Cohort
 from compute.studies.derived.conducting import (
@@ -25,29 +29,27 @@ from compute.studies.descriptive.codes import compare_codebooks
 from compute.studies.quality.checking import with_checks
 from compute.studies.result import Figure, StudyResult, list_names
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
+from compute.studies.rounds import course as rounds
+from compute.studies.rounds.parcels import WEIGHTS_DOCUMENT, Parcel, pack_file
+from compute.studies.rounds.training import Roster, RoundsOutcome, RunRounds
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
+from compute.studies.settings import write_settings
 from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables.names import column_key
 from p2p_aios.units import Hash
 
-DECIMALS: Final = decimal.Context(
-    prec=60,
-    rounding=decimal.ROUND_HALF_EVEN,
-    Emin=-999_999,
-    Emax=999_999,
-    traps=[decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow],
-)
-"""In force while an algorithm runs. Its arithmetic, `sqrt`, `exp` and `ln` round correctly, so
-every machine gets the same digits. That is not so for a power whose exponent is no integer."""
 _HASHED_SCHEMA: Final = 4
 """Fields up to this version of the schema are hashed even while they have their defaults."""
 
 
 class StudyCourse:
-    """One run of an algorithm. Its state follows from the totals, so it is never stored."""
+    """One run of an algorithm. Its state follows from the totals, so it is never stored.
+
+    At any time, it has one of `question`, `rounds` and `result`.
+    """
 
     def __init__(
         self,
@@ -62,7 +64,12 @@ class StudyCourse:
         self._steps_left = algorithm.steps_max + CENSUS_STEPS_MAX
         self._bytes_max = algorithm.vector_bytes_max
         self.question: SumQuestion | None = None
+        self.rounds: RunRounds | None = None
         self.result: StudyResult | None = None
+        self.outcome: RoundsOutcome | None = None
+        self.parcel: Parcel | None = None
+        """Of the weights of `outcome`, if they go to the submitter beside the result."""
+        self._parcel_secret = derive_key(salt, b"", b"last weights")
         self.state = Hash(bytes(32))
         """The hash of all questions, also the open one, and of all totals."""
         self._advance(None)
@@ -85,22 +92,28 @@ class StudyCourse:
         self._advance(list(total))
         return total
 
+    def resume(self, outcome: RoundsOutcome, digest: bytes) -> None:
+        """Go on after the rounds. digest: of their last state. Raises as `step`; OSError."""
+        if require(self.rounds, "the rounds are due").hands_over_weights:
+            self.parcel = pack_file(outcome.weights.path, self._parcel_secret)
+        self.state, self.outcome = sha256(self.state + digest), outcome
+        self._advance(outcome)
+
     def _asked(self) -> SumQuestion:
         return require(self.question, "a question is open")
 
     def _advance(self, total: Any) -> None:
-        self.question = None
-        try:
-            with decimal.localcontext(DECIMALS):
-                question = self._asking.send(total)
+        self.question = self.rounds = None
+        with concluding():
+            try:
+                question: SumQuestion | RunRounds = self._asking.send(total)
+            except StopIteration as end:
+                self.result = self._name_weights(end.value)
+                return
+            if isinstance(question, RunRounds):
+                self.rounds = question
+                return
             size = layout_bytes(question.layout)
-        except StopIteration as end:
-            self.result = end.value
-            return
-        except (ArithmeticError, LookupError, TypeError, ValueError) as fault:
-            # A site can send any numbers. The text of the fault might repeat a total.
-            why = f"the algorithm cannot use the totals ({type(fault).__name__})"
-            raise Invalid("study_failed", why) from fault
         self._steps_left -= 1
         if self._steps_left < 0 or size > self._bytes_max:
             raise Invalid(
@@ -111,9 +124,29 @@ class StudyCourse:
         self.question = question
         self.state = sha256(self.state + json.dumps(question, default=_plain).encode())
 
-    def run_locally(self, sites: Sequence[SiteRows]) -> Iterator[tuple[SumQuestion, list[int]]]:
-        """Without a chain or masks. Yields each question with its total."""
-        while (question := self.question) is not None:
+    def _name_weights(self, result: StudyResult) -> StudyResult:
+        if self.parcel is None:
+            return result
+        named = {WEIGHTS_DOCUMENT: write_settings(self.parcel)}
+        return replace(result, documents={**result.documents, **named})
+
+    def run_locally(
+        self,
+        sites: Sequence[SiteRows],
+        rosters: Callable[[int], Roster] | None = None,
+        start: Path | None = None,
+    ) -> Iterator[tuple[SumQuestion, list[int]]]:
+        """Without a chain or masks. Yields each question with its total, but none of the rounds.
+
+        rosters, start: as for `rounds.run_locally`.
+        """
+        while self.result is None:
+            if self.rounds is not None:
+                self._scratch = TemporaryDirectory(prefix="aios-rounds-")  # For `outcome`.
+                folder, training = Path(self._scratch.name), self.rounds.training
+                self.resume(rounds.run_locally(training, sites, folder, rosters, start), b"")
+                continue
+            question = self._asked()
             vectors = (self.measure(replace(rows, site=site)) for site, rows in enumerate(sites))
             yield question, self.step(add_vectors(self.vector_bytes, zip(vectors, repeat(True))))
 

@@ -9,6 +9,8 @@
 
 Masks and commitments follow from chain, study, sites, settings, step, and all questions and totals
 so far. If a site were led to another question, its masks would cancel with nobody's.
+
+The rounds of a training have messages of their own: see `compute.studies.rounds.member`.
 """
 
 from collections.abc import Sequence
@@ -28,6 +30,10 @@ from compute.studies.course import StudyCourse
 from compute.studies.registry import find_algorithm, read_asked
 from compute.studies.result import encode_result
 from compute.studies.ring import add_vectors
+from compute.studies.rounds.chunks import SignedMasks
+from compute.studies.rounds.member import Checkpoint, RoundKeys
+from compute.studies.rounds.terms import agreed_quorum, count_steps, explain_waiting
+from compute.studies.rounds.training import Roster, RoundsOutcome
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.sealing import box_key, decipher, encipher, open_box, seal_box
@@ -56,6 +62,12 @@ def steps_needed(algorithm: Algorithm[Any]) -> int:
     return 1 + CENSUS_STEPS_MAX + algorithm.steps_max
 
 
+def steps_asked(algorithm: Algorithm[Any], settings: object, quorum: int) -> int:
+    """Likewise, with the steps of its rounds."""
+    plan = algorithm.plan_rounds
+    return steps_needed(algorithm) + (count_steps(plan(settings), quorum) if plan else 0)
+
+
 def message_bytes_needed(algorithm: Algorithm[Any]) -> int:
     """The least `SubmitStudy.message_bytes_max`."""
     return algorithm.vector_bytes_max + TAG_BYTES
@@ -71,7 +83,7 @@ def join_study(
 ) -> JoinStudy:
     """secret: 32 random bytes, which must never serve other rows."""
     mask, cipher = (box_key(derive_key(secret, study, name)) for name in (b"pairs", b"cipher"))
-    join = JoinStudy(study, mask, cipher, write_settings(rules), key.public_key, Signature(b""))
+    join = JoinStudy(study, mask, cipher, _write_rules(rules), key.public_key, Signature(b""))
     return replace(join, signature=key.sign_digest(_join_digest(chain_id, join)))
 
 
@@ -121,6 +133,11 @@ class OpenedStudy:
         self._step += 1
         return self.course.step(packed)
 
+    def resume(self, outcome: RoundsOutcome, last: Checkpoint) -> None:
+        """Go on after the rounds. Raises as `StudyCourse.resume`."""
+        self._step = last.step
+        self.course.resume(outcome, sha256(last.encoded))
+
     def salt_result(self) -> bytes:
         result = encode_result(require(self.course.result, "the algorithm has ended"))
         return self._derive(b"result salt") + result
@@ -167,6 +184,8 @@ class StudyMember:
         self.transcript = first_transcript(agreement)
         self.opened: OpenedStudy | None = None
         """None until step 0 has given the study's key."""
+        self.roster: Roster = tuple(range(len(self._sites)))
+        """Those who answer the open step. After rounds with a quorum, those of the last one."""
 
     def answer(
         self, rows: SiteRows, rows_hash: bytes = b""
@@ -215,23 +234,47 @@ class StudyMember:
         key = sha256(b"".join(map(sha256, shares)))
         self.opened = OpenedStudy(self._chain_id, self._study, self._agreement, key)
 
+    def open_rounds(self) -> RoundKeys:
+        """While the course has rounds in place of a question."""
+        opened, spec = require(self.opened, "step 0 opens it"), self._agreement.spec
+        quorum = agreed_quorum(spec, agreed_rules(self._agreement))
+        public = self._chain_id, self._study, spec, quorum, opened.context, self._place
+        return RoundKeys(*public, self._key, opened.key, self._derive, self._pair_masks)
+
+    def resume(self, outcome: RoundsOutcome, last: Checkpoint) -> None:
+        """Go on after the rounds. Raises as `StudyCourse.resume`."""
+        if warning := explain_waiting(self._agreement.spec, agreed_rules(self._agreement)):
+            outcome = replace(outcome, warnings=[*outcome.warnings, warning])
+        self.step, self.transcript = last.step, last.transcript
+        self.roster = outcome.turns[-1].roster
+        require(self.opened, "step 0 opens it").resume(outcome, last)
+
     def _commitment(self) -> Hash:
         return self.transcript if self.opened is None else self.opened.commitment
 
     def _mask(self, opened: OpenedStudy, packed: bytes) -> bytes:
-        own, zeros = self._key.address, bytes(opened.course.vector_bytes)
-        key = X25519PrivateKey.from_private_bytes(self._derive(b"pairs"))
-        pairs = (
-            pair_mask(opened.context, key, own, other, join.mask_key)
-            for other, join in zip(self._sites, _joins(self._agreement), strict=True)
-            if other != own
-        )
+        zeros = bytes(opened.course.vector_bytes)
+        pairs = self._pair_masks(opened.context, tuple(range(len(self._sites))))
         masks = ((mask_stream(seed).update(zeros), is_added) for seed, is_added in pairs)
         masked = add_vectors(len(zeros), chain([(packed, True)], masks))
         return encipher(opened.message_key(self._place), masked)
 
+    def _pair_masks(self, context: bytes, roster: Roster) -> SignedMasks:
+        key = X25519PrivateKey.from_private_bytes(self._derive(b"pairs"))
+        own, joins = self._key.address, _joins(self._agreement)
+        return [
+            pair_mask(context, key, own, self._sites[other], joins[other].mask_key)
+            for other in roster
+            if other != self._place
+        ]
+
     def _derive(self, purpose: bytes) -> bytes:
         return derive_key(self._secret, self._study, purpose)
+
+
+def _write_rules(rules: DisclosureRules) -> str:
+    """A site of release 0.14.0 refuses a field that it does not know."""
+    return write_settings(rules).replace(',"absences_max":0', "")
 
 
 def _join_digest(chain_id: Hash, join: JoinStudy) -> Hash:

@@ -5,6 +5,7 @@ from dataclasses import dataclass, fields
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
+from p2p_aios.codec.versions import Since
 
 LEVELS_MAX: Final = 200
 
@@ -34,6 +35,8 @@ class DisclosureRules:
     """Whether a trained model may get a record on the chain."""
     allows_averaging: bool = False
     """Whether a study may average models that the sites have trained. Their mean can show rows."""
+    absences_max: Annotated[int, Range(0, 62), Since(6)] = 0
+    """So many sites may be missing from a round. Two sums then estimate a missing site's update."""
 
     @property
     def sites_min(self) -> int:
@@ -52,4 +55,5 @@ def strictest(rules: Sequence[DisclosureRules]) -> DisclosureRules:
         min(site.parameters_percent for site in rules),
         min(site.levels_max for site in rules),
         **{name: all(getattr(site, name) for site in rules) for name in PERMISSIONS},
+        absences_max=min(site.absences_max for site in rules),
     )

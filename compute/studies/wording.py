@@ -9,6 +9,7 @@ from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.lineage import find_sources
 from compute.studies.derived.wording import describe_derived, spell_derived
 from compute.studies.registry import find_algorithm, find_kind, read_asked
+from compute.studies.rounds.terms import disclose_rounds
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import PretrainedBase
@@ -55,6 +56,8 @@ def describe_disclosure(spec: SubmitStudy, rules: DisclosureRules) -> str:
     said = algorithm.discloses(asked, rules)
     if checks := algorithm.checks_of(asked):
         said += f" {_COMPARED}" if checks.person else f" {_COMPARED} {_REPEATS}"
+    if algorithm.plan_rounds:
+        said += f" {disclose_rounds(spec, rules)}"
     if not (algorithm.has_model or find_kind(spec.kind.name).runs_app):
         return said
     publishes = getattr(asked, "publishes", False)

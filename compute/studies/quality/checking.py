@@ -17,6 +17,7 @@ from compute.studies.quality.differences import DIFFERENCES, OddSites, compare_c
 from compute.studies.quality.persons import Repeats, find_repeats
 from compute.studies.result import StudyResult, in_quotes, list_names
 from compute.studies.ring import layout_bytes, layout_values
+from compute.studies.rounds.training import RunRounds
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 
@@ -61,10 +62,7 @@ def with_checks(
         why = f"{fault.message.removesuffix('.')}. This may be the cause: {' '.join(causes)}"
         raise Invalid(fault.code, why, *fault.traits, **fault.details) from None
     yield from beside.finish()
-    warnings = word_differences(beside.differences, study, checks.label)
-    if beside.repeats:
-        warnings.append(_word_repeats(beside.repeats, checks))
-    return replace(result, warnings=[*warnings, *result.warnings])
+    return replace(result, warnings=[*beside.word(), *result.warnings])
 
 
 class _ChecksBeside:
@@ -78,7 +76,7 @@ class _ChecksBeside:
         bytes_max: int,
     ) -> None:
         self._asking = together(comparing, *([] if checks.person else [find_repeats(study)]))
-        self._bytes_max = bytes_max
+        self._checks, self._study, self._bytes_max = checks, study, bytes_max
         self._question: SumQuestion | None = next(self._asking, None)
         self.has_begun = False
         self.differences: dict[str, OddSites] = {}
@@ -86,6 +84,9 @@ class _ChecksBeside:
 
     def join(self, question: SumQuestion) -> Asking[list[int]]:
         """Ask a question of the algorithm, with that of the checks if both fit into a message."""
+        if isinstance(question, RunRounds):  # They share no step, and their start sees all checks.
+            yield from self.finish()
+            return (yield question)
         parts = question.parts if isinstance(question, JointQuestion) else (question,)
         joint = self._question and JointQuestion((*parts, self._question))
         if joint is None or layout_bytes(joint.layout) > self._bytes_max:
@@ -98,6 +99,12 @@ class _ChecksBeside:
         while self._question is not None:
             self._advance((yield self._question))
 
+    def word(self) -> list[str]:
+        warnings = word_differences(self.differences, self._study, self._checks.label)
+        if self.repeats:
+            warnings.append(_word_repeats(self.repeats, self._checks))
+        return warnings
+
     def _advance(self, total: list[int]) -> None:
         self.has_begun = True
         try:
@@ -106,6 +113,7 @@ class _ChecksBeside:
             self._question = None
             self.differences, *repeats = end.value
             self.repeats = repeats[0] if repeats else None
+            self._study.checked.extend(self.word())
 
 
 def _choose_columns(checks: DataChecks, study: StudyFacts) -> list[str]:

@@ -4,9 +4,9 @@
         outcome = yield from run_rounds(MyTraining(settings, study))
         return StudyResult(...)
 
-In *turn* N, each site evaluates the weights after N - 1 rounds, and trains on them. A last turn only
-evaluates. The sites store the state after each round, so a restart repeats the steps before the
-rounds, and no round that has finished.
+In *turn* N, each site evaluates the weights after N - 1 rounds, and trains on them. A last turn
+only evaluates. The sites store the state after each round, so a restart repeats the steps before
+the rounds, and no round that has finished.
 """
 
 from collections.abc import Generator, Mapping, Sequence

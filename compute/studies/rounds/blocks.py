@@ -1,0 +1,141 @@
+"""How the values of arrays become integers, whose sum gives their weighted mean.
+
+The smallest arrays, where statistics of very different sizes lie side by side, get integers that
+are wide enough for every float32. The others use block floating point: the survey finds a scale
+for each block, and a value then takes one lane of 32 bits, or two if its change is large.
+"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import Final
+
+import numpy as np
+
+from compute.exact.quantize import Float64s, Int32s
+from compute.flower.array_files import ArrayFile, ArrayForm
+
+BLOCK_VALUES: Final = 1 << 16
+ERROR_BITS: Final = 24
+"""A mean is within 2^-24 of the exact one, as far as two lanes allow."""
+EXACT_VALUES_MAX: Final = 4096
+"""Of all arrays together whose means are exact."""
+MAGNITUDE_MAX: Final = 2.0**128
+"""Just beyond the largest float32."""
+FLAG_BITS: Final = 16
+WIDE_BITS: Final = 448
+"""Holds a value times a share of up to 2^48, both in fixed point."""
+LOST_MIN: Final = 2
+"""Among millions of ordinary weights, a single one is next to zero by chance."""
+_SHARE_POINT: Final = 64
+_VALUE_POINT: Final = 192
+_LANE_BITS: Final = 32
+_LOW_BITS: Final = 24
+"""Of the second lane. The rest is room for the carries of 64 sites."""
+
+
+@dataclass(frozen=True, slots=True)
+class ArrayBlock:
+    """Consecutive values of one array."""
+
+    name: str
+    start: int
+    count: int
+    is_exact: bool
+
+    def read(self, file: ArrayFile) -> Float64s:
+        return file.read(self.name, self.start, self.count).astype(np.float64)
+
+
+@dataclass(frozen=True, slots=True)
+class BlockScale:
+    """How the sites turn a block into integers in one round."""
+
+    block: ArrayBlock
+    shares: int
+    """Of all sites, in fixed point."""
+    error: float
+    """The most by which the mean can differ from the exact one."""
+    lanes: int = 0
+    """For each value. An exact block has none, and is added as a vector of wide integers."""
+    shift: int = 0
+    """A site sends its part of the mean × 2^shift."""
+    sends_changes: bool = False
+
+    def count_lost(self, old: Float64s, new: Float64s) -> int:
+        """Count the values that are smaller than the error, up to `LOST_MIN`."""
+        small = np.flatnonzero(np.abs(new) <= self.error)
+        is_lost = new[small] != 0
+        if self.sends_changes:
+            is_lost &= new[small] != old[small]
+        return min(int(is_lost.sum()), LOST_MIN)
+
+    def to_lanes(self, old: Float64s, new: Float64s, share: float) -> Int32s:
+        sent = new - old if self.sends_changes else new
+        units = np.rint(sent * math.ldexp(fix_share(share) / self.shares, self.shift))
+        if self.lanes == 1:
+            return units.astype(np.int32)
+        high = np.rint(units / (1 << _LOW_BITS))
+        return np.concatenate([high, units - high * (1 << _LOW_BITS)]).astype(np.int32)
+
+    def from_lanes(self, old: Float64s, total: Int32s) -> Float64s:
+        units = total[: self.block.count].astype(np.float64)
+        if self.lanes == 2:
+            units = units * (1 << _LOW_BITS) + total[self.block.count :]
+        mean = units * math.ldexp(1, -self.shift)
+        return mean + old if self.sends_changes else mean
+
+    def from_wide(self, total: Sequence[int]) -> Float64s:
+        return np.array([value / (self.shares << _VALUE_POINT) for value in total])
+
+
+def to_wide(new: Float64s, share: float) -> list[int]:
+    weight = fix_share(share)
+    return [round(math.ldexp(value, _VALUE_POINT)) * weight for value in new]
+
+
+def fix_share(share: float) -> int:
+    """Turn a site's weight in the mean into fixed point."""
+    return math.ceil(math.ldexp(share, _SHARE_POINT))
+
+
+def bound_size(size: float, share: float) -> int:
+    """Bound a site's largest weighted value or change. A power of two shows no single value."""
+    weighted = math.ceil(math.ldexp(size, _VALUE_POINT)) * fix_share(share)
+    return 1 << weighted.bit_length() if weighted else 0
+
+
+def zero_infinite(values: Float64s) -> Float64s:
+    """Put 0 in place of the values that are not finite."""
+    is_finite = np.isfinite(values)
+    return values if is_finite.all() else np.where(is_finite, values, 0)
+
+
+def split_blocks(forms: Mapping[str, ArrayForm]) -> list[ArrayBlock]:
+    names = sorted(forms, key=lambda name: forms[name].size)
+    sizes = [forms[name].size for name in names]
+    return [
+        ArrayBlock(name, start, min(BLOCK_VALUES, size - start), so_far <= EXACT_VALUES_MAX)
+        for name, size, so_far in zip(names, sizes, accumulate(sizes), strict=True)
+        for start in range(0, size, BLOCK_VALUES)
+    ]
+
+
+def choose_scales(
+    sizes: Mapping[ArrayBlock, Sequence[int]], shares: int, sites: int
+) -> Iterator[BlockScale]:
+    """sizes: the totals of `bound_size`, for values and for changes. shares: of `fix_share`."""
+    for block, (of_values, of_changes) in sizes.items():
+        if block.is_exact:
+            yield BlockScale(block, shares, math.ldexp(1, -_VALUE_POINT - 1))
+            continue
+        # A variance that falls from 1 to 1e-9 would drown in its change.
+        size = min(of_values, of_changes)
+        exponent = (size // shares).bit_length() - _VALUE_POINT  # The mean is below 2^exponent.
+        # Two more bits hold the sign, and the half unit by which each site rounds.
+        wanted = max(0, exponent) + ERROR_BITS + (sites - 1).bit_length() + 2
+        lanes = 1 if wanted <= _LANE_BITS else 2
+        shift = _LANE_BITS + _LOW_BITS * (lanes - 1) - 2 - exponent
+        error = math.ldexp(sites, -shift - 1)
+        yield BlockScale(block, shares, error, lanes, shift, size == of_changes)
