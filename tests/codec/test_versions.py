@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.finding import finder
-from p2p_aios.codec.limits import Size, Variants
+from p2p_aios.codec.limits import Range, Size, Variants, Widened
 from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary
 from p2p_aios.codec.trusted import passage
 from p2p_aios.codec.versions import Since, members_since, record_fields, version_of
@@ -128,6 +128,17 @@ def test_a_value_still_has_one_encoding(plain: list, code: str) -> None:
 )
 def test_a_value_needs_the_version_of_its_newest_part(value: object, version: int) -> None:
     assert version_of(value) == version
+
+
+def test_a_higher_limit_needs_its_version_and_is_hidden_from_older_readers() -> None:
+    count = Annotated[int, Range(0, 99), Widened(4, 9)]
+    colours = Annotated[tuple[Colour, ...], Size(0, 9), Widened(5, 2)]
+    shelf = make_dataclass("Shelf", [("count", count), ("colours", colours)], frozen=True)
+    red, full = (Colour.RED,), shelf(10, (Colour.RED,) * 3)
+    values = shelf(9, red * 2), shelf(9, (Colour.BLUE,)), shelf(10, red), full
+    assert list(map(version_of, values)) == [1, 2, 4, 5]
+    told = [schema.from_json(shelf, schema.to_json(full, version=n)) for n in (3, 4, 5, None)]
+    assert told == [shelf(9, red * 2), shelf(10, red * 2), full, full]
 
 
 def test_an_added_member_of_a_union_needs_its_version() -> None:

@@ -9,7 +9,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.types.sites import DescribeSite, OfferedTable
-from p2p_aios.types.studies import StudySite
+from p2p_aios.types.studies import LeaveNote, NotePurpose, RoundTerms, StepRole, StudySite
 from tests.explorer.proving import proving, verdicts
 from tests.explorer.test_agent_pages import COLUMN
 from tests.explorer.test_dao_pages import see
@@ -17,7 +17,8 @@ from tests.explorer.test_explorer_access import AXE_SCRIPT, check_access
 from tests.explorer.test_fairness_pages import READ
 from tests.explorer.visiting import needs_chromium, visit
 from tests.ledger.studies.sites import answer, join, publishing, sign, stop, submit
-from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER
+from tests.rpc.world import ALICE, BOB, GENESIS, VALIDATOR, WORKER
+from tests.studies.test_quorum_proofs import conduct_with_quorum
 
 pytestmark = [pytest.mark.slow, needs_chromium]
 BOTH = ALICE, WORKER
@@ -104,4 +105,32 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
             solo.read = blame
             await visit(browser, f"study/{id.hex()}")
             await see(browser, "Do not trust this node")
+            assert browser.complaints == []
+
+
+async def test_an_absent_site_is_not_shown_as_a_signer_and_is_awaited_once_it_is_back(tmp_path):
+    async with open_solo(GENESIS, VALIDATOR) as solo:
+        done = await conduct_with_quorum(solo, 260)
+        sites = ALICE, BOB, WORKER
+        id = await submit(solo, sites, steps_max=9, blocks=999, rounds=RoundTerms(1, 2, 1))
+        await solo.act(*((site, join(id)) for site in sites))
+        first = [(site, replace(answer(id, 0, site), role=StepRole.MAY_LAPSE)) for site in BOTH]
+        await solo.act(*first)
+        await solo.act((ALICE, LeaveNote(id, 0, NotePurpose.STATE)))
+        await solo.act((ALICE, replace(answer(id, 1, ALICE), role=StepRole.ROLL_CALL)))
+        async with proving(tmp_path, solo) as browser:
+
+            async def check(id, states):
+                await visit(browser, f"study/{id.hex()}")
+                await browser.until(f"{COLUMN.format('State')}.join(' ') === '{states}'")
+                reads = [study_reads(id)[n] for n in (0, 1, -1)]
+                assert await verdicts(browser, READ, reads) == [{"value": "proven"}] * len(reads)
+
+            await check(done, "Absent Signed Signed")
+            await see(browser, "2 of 3 sites have signed", "from step 128 on", "Quorum")
+            await check(id, "Answered Absent Awaited")
+            (noted,) = await solo.act((BOB, LeaveNote(id, 1, NotePurpose.RETURNED)))
+            await check(id, "Answered Awaited Awaited")
+            await visit(browser, f"transaction/{noted.hex()}")
+            await see(browser, "Leave note")
             assert browser.complaints == []

@@ -222,7 +222,7 @@ class HeavyChain:
         """The sender is the last of 64 sites for which each study waits."""
         sender = self.senders[number]
         keys = [*(key(f"site {number} {place}") for place in range(63)), sender]
-        kinds = tuple(replace(sites.KIND, version=version) for version in range(32, 0, -1))
+        kinds = tuple(replace(sites.KIND, version=version) for version in range(128, 0, -1))
         offer = replace(sites.OFFER, kinds=kinds, submitters=(*USERS[1:], sender.address))
         spec, named = sites.request(keys, steps_max=1), tuple(site.address for site in keys)
         for site in named:
@@ -239,6 +239,15 @@ class HeavyChain:
             state.put(studied.AGREEMENTS, id, studied.StudyAgreement(spec, joins))
         joining, running, signing = made
         done = replace(signing, id=sha256(signing.id), status=studies.StudyStatus.DONE)
+        call = replace(
+            running,
+            id=sha256(running.id),
+            role=studies.StepRole.ROLL_CALL,
+            absent=tuple(range(2, 64)),
+            notes=(studies.LeaveNote(running.id, 0, studies.NotePurpose.RETURNED, cid("a")),) * 64,
+            rounds=studies.RoundTerms(1, 2, 1),
+        )
+        state.put(studied.STUDIES, call.id, call)
         stated = sites.publishing(done.id)
         state.put(studied.STUDIES, done.id, replace(done, statement=stated.statement.commitment))
         state.put(studied.SITE_PRESENCES, sender.address, studied.SitePresence(False, 0))
@@ -250,6 +259,9 @@ class HeavyChain:
             sites.join(joining.id),
             studies.AnswerStep(running.id, 0, sites.RESULT, cid("last")),
             studies.AnswerStep(signing.id, 0, ZERO_HASH, cid("differs")),
+            studies.AnswerStep(call.id, 0, sites.RESULT, cid("last"), call.role),
+            studies.LeaveNote(call.id, 0, studies.NotePurpose.STATE),
+            studies.LeaveNote(call.id, 0, studies.NotePurpose.RETURNED),
             sites.sign(self.world.chain_id, signing, sender),
             sites.stop(signing.id),
             studies.CancelStudy(running.id),

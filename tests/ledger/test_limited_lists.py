@@ -63,6 +63,7 @@ OWN: Final = {
     "ReadCheck.reports",
     "StudyAgreement.joins",
     "StudyRecord.messages",
+    "StudyRecord.notes",
     "StudyRecord.signatures",
     "StudyRecord.sites",
     "StudyStep.messages",

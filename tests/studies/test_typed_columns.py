@@ -12,12 +12,12 @@ from compute.features.document import ColumnType, TypedColumn
 from compute.planning.training_job import plan_training
 from compute.sdk.trainings import FitOptions, open_training
 from compute.studies.kinds.train_private.settings import AttachedStart
-from compute.studies.registry import KINDS, find_algorithm, find_kind
+from compute.studies.registry import KINDS, find_algorithm, find_kind, has_rounds
 from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import StudyKind
+from p2p_aios.types.studies import FIRST_KINDS_MAX, StudyKind
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.ledger.studies.sites import OFFER
 from tests.live.aios_here import AiosHere
@@ -155,7 +155,8 @@ def test_a_head_learns_a_duration_in_every_unit(tmp_path, monkeypatch):
 def test_a_site_offers_every_released_version_of_every_kind(has_app):
     kinds = StudyConsent(frozenset({"all"}), app=object() if has_app else None).offered
     lacking = {version for kind in KINDS for version in kind.versions} - {*kinds}
-    assert lacking == ({StudyKind("train-head", 4)} if has_app else {*find_kind("flower").versions})
+    assert lacking == (set() if has_app else {*find_kind("flower").versions})
+    assert all(map(has_rounds, kinds[FIRST_KINDS_MAX:])), "the others must fit under `studies` 1"
     offer = replace(OFFER, kinds=kinds)
     data = schema.encode(offer)
     assert schema.decode(type(offer), data, len(data)) == offer

@@ -28,6 +28,9 @@ ANSWER_BYTES: Final = 1024
 """What the submitter pays for each site and step: the size and weight of an answer."""
 SITE_BYTES: Final = 4096 * (2 + steps.LATE_ACTIONS_MAX)
 """Likewise for the other actions of a site: to join, to sign or stop, and the late ones."""
+LARGE_OFFER_BYTES: Final = 256
+"""From version 2 on, a submission weighs so much more for each site, whose offer may be larger.
+`SITE_BYTES` has room for it, so the fee that an older client calculates is still enough."""
 
 
 def _prepaid(action: type[steps.SiteAction], weight: int) -> Rule[Any]:
@@ -56,6 +59,21 @@ def _end_block(env: Environment) -> None:
     ending.close_due(env)
 
 
+_SUBMIT: Final = Rule(
+    studies.SubmitStudy,
+    submission.submit_study,
+    check=on_state(submission.check_submission),
+    spends=lambda _, __, spec: spec.budget,
+    stores=lambda _, spec: _study_bytes(spec),
+    weight=lambda spec: weights.RECORD + len(spec.sites) * weights.RECORD // 4,
+    members=submission.named_members,
+    is_lasting=True,
+)
+_SUBMIT_2: Final = replace(
+    _SUBMIT,
+    stores=lambda _, spec: _study_bytes(spec) - len(spec.sites) * LARGE_OFFER_BYTES,
+    weight=lambda spec: _SUBMIT.weight(spec) + len(spec.sites) * LARGE_OFFER_BYTES,
+)
 STUDY_CHAPTER: Final = Chapter(
     records.NAME,
     version=1,
@@ -67,16 +85,7 @@ STUDY_CHAPTER: Final = Chapter(
             weight=weights.always(weights.RECORD),
             members=only_members("be sites of studies"),
         ),
-        Rule(
-            studies.SubmitStudy,
-            submission.submit_study,
-            check=on_state(submission.check_submission),
-            spends=lambda _, __, spec: spec.budget,
-            stores=lambda _, spec: _study_bytes(spec),
-            weight=lambda spec: weights.RECORD + len(spec.sites) * weights.RECORD // 4,
-            members=submission.named_members,
-            is_lasting=True,
-        ),
+        _SUBMIT,
         _prepaid(studies.JoinStudy, weights.RECORD + weights.LARGE_RECORD),
         _prepaid(studies.AnswerStep, weights.RECORD // 2),
         _prepaid(studies.SignResult, weights.RECORD + weights.LARGE_RECORD),
@@ -129,8 +138,8 @@ STUDY_CHAPTER_2: Final = replace(
     version=2,
     schema=6,
     rules=(
-        *STUDY_CHAPTER.rules,
-        replace(_prepaid(studies.LeaveNote, weights.RECORD // 2), senders=("site",)),
+        *(_SUBMIT_2 if rule is _SUBMIT else rule for rule in STUDY_CHAPTER.rules),
+        replace(_prepaid(studies.LeaveNote, weights.RECORD), senders=("site",)),
     ),
     end_block=_end_block,
     upgrade=keep_state,
