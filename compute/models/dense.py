@@ -20,11 +20,12 @@ from compute.exact.logistic import class_logits
 from compute.exact.quantize import FRACTION_BITS, Float32s, Float64s, Int32s, Int64s, dequantize
 from compute.exact.shard import Shard
 from compute.models import linear, mlp
-from compute.models.descent import descend
+from compute.models.descent import descend, descend_corrected
 from compute.models.family import ModelFamily
 from compute.models.local_data import Labels, LocalData
 from compute.models.mitigation import d_mitigated, divide_protection
 from compute.models.overtime import check_overtime
+from compute.models.scaffold import CorrectedSteps
 from compute.privacy.dp_sgd import DpSgd, bound_rows
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import (
@@ -103,6 +104,21 @@ class DenseFamily(ModelFamily):
 
         descend(plan, models, data, seeds, dp_sgd, mean_gradient)
         return models
+
+    def train_corrected(
+        self, plan: TrainingPlan, steps: CorrectedSteps, base: Int32s, data: LocalData, seed: bytes
+    ) -> Float32s:
+        model, gradient = dequantize(base), np.empty(len(base), np.float32)
+        layers, parts = split_layers(self.spec, model), split_layers(self.spec, gradient)
+
+        def mean_gradient(batch: LocalData) -> Float32s:
+            inputs, signals = backpropagate(self.spec, layers, batch.x, batch.y)
+            for taken, signal, part in zip(inputs, signals, parts, strict=True):
+                linear.gradient(taken, signal, out=part)
+            return gradient
+
+        descend_corrected(plan, steps, model, data, seed, mean_gradient)
+        return model
 
     def sum_gradients(
         self, plan: TrainingPlan, base: Int32s, data: LocalData, clip: float

@@ -13,6 +13,7 @@ import numpy as np
 from compute.exact.quantize import Float32s
 from compute.models.local_data import LocalData
 from compute.models.overtime import check_overtime
+from compute.models.scaffold import CorrectedSteps, correct_gradient
 from compute.privacy.dp_sgd import DpSgd, add_noise, with_stock
 from p2p_aios.types.model import Optimizer, TrainingPlan
 from p2p_aios.units import FIXED_ONE
@@ -53,6 +54,23 @@ def descend(
                     add_noise(dp_sgd, gradient, batch.shape[1])
                 optimizer.step(gradient)
                 check_overtime()
+
+
+def descend_corrected(
+    plan: TrainingPlan,
+    steps: CorrectedSteps,
+    model: Float32s,
+    data: LocalData,
+    seed: bytes,
+    mean_gradient: MeanGradient,
+) -> None:
+    """As `descend`, for one model, (parameters,), and batches without the axis of the models."""
+    optimizer = _Sgd(plan, model)
+    with np.errstate(over="ignore", invalid="ignore"):
+        for batch in steps.draw_batches(len(data.y), plan.batch, seed):
+            gradient = mean_gradient(data.select(batch))
+            correct_gradient(gradient, steps.correction)
+            optimizer.step(gradient)
 
 
 def _join(data: Sequence[LocalData]) -> LocalData:

@@ -1,5 +1,6 @@
 """Plans the neural network of a study, mostly as a task would. Each site does so itself."""
 
+import math
 from dataclasses import replace
 from typing import Any, Final
 
@@ -10,9 +11,17 @@ from compute.planning.defaults import PATIENCE, ROUNDS, choose_plan
 from compute.planning.planner import planner_for
 from compute.planning.wishes import TaskWishes
 from p2p_aios.types.model import ModelSpec, TrainingPlan
+from p2p_aios.units import FIXED_ONE
 
 NARROW_WIDTH: Final = 128
 """A wider layer curves the loss more, so SGD takes shorter steps."""
+SCAFFOLD_RATE: Final = 0.3
+SCAFFOLD_STEPS: Final = 20
+"""In a round. A small table gets fewer rounds, because each costs the chain two steps."""
+SCAFFOLD_ROUNDS_MIN: Final = 20
+SCAFFOLD_ROUNDS_MAX: Final = 100
+LEARNED_SHARE: Final = 0.8
+"""Of the rows. The others are held back."""
 
 
 def check_wishes(**asked: Any) -> TaskWishes:
@@ -42,3 +51,24 @@ def plan_network(
         plan = replace(plan, learning_rate=max(1, round(plan.learning_rate * share)))
     patience = PATIENCE if chosen.patience is None else chosen.patience
     return model, recipes, plan, chosen.rounds or ROUNDS, patience
+
+
+def plan_scaffold(
+    features: FeaturesDocument, rows: int, asked: dict[str, Any]
+) -> tuple[ModelSpec, tuple[bytes, ...], TrainingPlan, int, int, int]:
+    """As `plan_network`, and the steps of each site in a round.
+
+    It divides the work that the average site would have there among more rounds.
+    """
+    usual = {name: value for name, value in asked.items() if name != "rounds"}
+    model, recipes, plan, passes, _ = plan_network(features, rows, usual | {"optimizer": "sgd"})
+    steps = plan.epochs * math.ceil(LEARNED_SHARE * rows / plan.batch)
+    work = passes * steps
+    planned = min(max(work // SCAFFOLD_STEPS, SCAFFOLD_ROUNDS_MIN), SCAFFOLD_ROUNDS_MAX)
+    rounds = asked.get("rounds", planned)
+    if "epochs" not in asked:  # Further rounds add work.
+        steps = math.ceil(work / min(rounds, planned))
+    if not asked.keys() & {"rate", "base"}:
+        share = 1 if "module" in asked else min(1, NARROW_WIDTH / max(model.layers[1:]))
+        plan = replace(plan, learning_rate=max(1, round(SCAFFOLD_RATE * share * FIXED_ONE)))
+    return model, recipes, plan, rounds, asked.get("patience", 0), steps

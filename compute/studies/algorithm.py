@@ -106,6 +106,8 @@ class StudyFacts:
     """Those of the columns that some site has in its `SiteRows.codebooks`, or as `respelled`."""
     types: Mapping[str, ColumnType] = field(default_factory=dict)
     """What some site has in its `SiteRows.types`."""
+    checked: list[str] = field(default_factory=list)
+    """The warnings of the data checks, once these have ended, for a study that may end early."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)

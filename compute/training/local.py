@@ -12,10 +12,11 @@ from typing import Final, assert_never
 
 import numpy as np
 
-from compute.exact.quantize import INT32_MAX, Float64s, Int32s, quantize
+from compute.exact.quantize import INT32_MAX, Float32s, Float64s, Int32s, quantize
 from compute.models.family import GradientFamily
 from compute.models.local_data import LocalData
 from compute.models.opening import family_of
+from compute.models.scaffold import CorrectedFamily, CorrectedSteps
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import (
@@ -100,6 +101,22 @@ def train_model(
     return model
 
 
+def train_corrected(
+    spec: ModelSpec,
+    plan: TrainingPlan,
+    steps: CorrectedSteps,
+    base: Int32s,
+    data: LocalData,
+    seed: bytes,
+) -> Int32s:
+    """As `train_model`, with the steps of SCAFFOLD, and without protection."""
+    check_data(spec, data)
+    check_step(spec, min(plan.batch, len(data.y)))
+    family = family_of(spec)
+    assert isinstance(family, CorrectedFamily)
+    return _fix_trained(family.train_corrected(plan, steps, base, data, seed))
+
+
 def sum_gradients(
     spec: ModelSpec, plan: TrainingPlan, base: Int32s, data: LocalData, clip: float, stated: int
 ) -> Float64s:
@@ -138,7 +155,10 @@ def _train(
     for own in data:
         check_data(spec, own)
     check_step(spec, len(data) * min(plan.batch, len(data[0].y)))
-    models = family_of(spec).train(plan, base, data, seeds, dp_sgd)
+    return _fix_trained(family_of(spec).train(plan, base, data, seeds, dp_sgd))
+
+
+def _fix_trained(models: Float32s) -> Int32s:
     try:
         return quantize(models)
     except Invalid:

@@ -18,6 +18,7 @@ from compute.models.local_data import LocalData
 from compute.models.lora.recipe import LoraRecipe
 from compute.models.lora.scoring import LoraScorer, count_work
 from compute.models.pytorch.running import import_extra, open_device, running, seeded
+from compute.models.scaffold import CorrectedSteps
 from compute.pretrained.api import Pretrained, find_base
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.types.learning import Score
@@ -71,6 +72,15 @@ class LoraFamily(ModelFamily):
             trainer = _trainer(self.recipe, pretrained, permission.device())
             pairs = zip(data, seeds, strict=True)
             return np.stack([trainer.train(plan, base, own, seed, dp_sgd) for own, seed in pairs])
+
+    def train_corrected(
+        self, plan: TrainingPlan, steps: CorrectedSteps, base: Int32s, data: LocalData, seed: bytes
+    ) -> Float32s:
+        check_trainable(permission.device())
+        pretrained = self._open()
+        with seeded(), running(self.recipe.base.title):
+            trainer = _trainer(self.recipe, pretrained, permission.device())
+            return trainer.train_corrected(plan, steps, base, data, seed)
 
     def sum_gradients(
         self,

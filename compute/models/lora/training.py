@@ -17,8 +17,9 @@ from compute.models.lora.network import LoraNetwork
 from compute.models.lora.recipe import LoraRecipe
 from compute.models.lora.scoring import FrozenStates
 from compute.models.overtime import check_overtime
-from compute.models.pytorch.loop import make_optimizer
+from compute.models.pytorch.loop import add_correction, make_optimizer
 from compute.models.pytorch.running import open_device
+from compute.models.scaffold import CorrectedSteps
 from compute.pretrained.api import Pretrained
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.types.model import Objective, TrainingPlan
@@ -50,6 +51,21 @@ class LoraTrainer:
             for _ in range(plan.epochs):
                 for batch in _draw_batches(random, len(rows), plan.batch, lengths):
                     step(self._parts([rows[n] for n in batch], data.y[batch]), len(batch))
+        trained: Float32s = parameters_to_vector(network.parameters).detach().cpu().numpy()
+        return trained
+
+    def train_corrected(
+        self, plan: TrainingPlan, steps: CorrectedSteps, base: Int32s, data: LocalData, seed: bytes
+    ) -> Float32s:
+        """As `CorrectedFamily.train_corrected`."""
+        network, rows = self._network, self._begin(base, data)
+        optimizer = make_optimizer(plan, network.trained)
+        ends = np.cumsum([parameter.numel() for parameter in network.parameters])
+        add_correction(optimizer, network.parameters, np.split(steps.correction, ends[:-1]))
+        step = self._step_of(optimizer, None)
+        with torch.enable_grad():
+            for batch in steps.draw_batches(len(rows), plan.batch, seed):
+                step(self._parts([rows[n] for n in batch], data.y[batch]), len(batch))
         trained: Float32s = parameters_to_vector(network.parameters).detach().cpu().numpy()
         return trained
 

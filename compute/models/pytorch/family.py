@@ -17,6 +17,7 @@ from compute.models.family import ModelFamily
 from compute.models.local_data import LocalData
 from compute.models.pytorch.running import import_extra, open_device, running, seeded
 from compute.models.pytorch.state import ModuleRecipe, TensorRole, split_parameters
+from compute.models.scaffold import CorrectedSteps
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import ModelSpec, RecipeTerms, TrainingPlan
@@ -93,6 +94,15 @@ class RecipeModuleFamily(ModelFamily):
             for own, seed in zip(data, seeds, strict=True)
         ]
         return np.stack(models, dtype=np.float32)
+
+    def train_corrected(
+        self, plan: TrainingPlan, steps: CorrectedSteps, base: Int32s, data: LocalData, seed: bytes
+    ) -> Float32s:
+        """With the built-in loop, whatever function the recipe names."""
+        self._check_runnable()
+        from compute.models.pytorch.loop import train_corrected
+
+        return train_corrected(self.recipe, plan, steps, base, data, seed).astype(np.float32)
 
     def outputs(self, parameters: Int32s, x: Int32s) -> Int32s:
         outputs = self._run(parameters, x)

@@ -1,13 +1,13 @@
 """Trains a module as a plain script does: in training mode, in float32, with torch.optim."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 import torch
 
-from compute.exact.quantize import Float64s, Int32s
+from compute.exact.quantize import Float32s, Float64s, Int32s
 from compute.models import permission
 from compute.models.local_data import LocalData
 from compute.models.mitigation import row_weights
@@ -20,7 +20,8 @@ from compute.models.pytorch.instance import (
     read_parameters,
 )
 from compute.models.pytorch.running import import_allowed, open_device, running, seeded
-from compute.models.pytorch.state import ModuleRecipe, hash_frozen
+from compute.models.pytorch.state import ModuleRecipe, TensorRole, hash_frozen, split_parameters
+from compute.models.scaffold import GRADIENT_NORM_MAX, CorrectedSteps
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Objective, Optimizer, TrainingPlan
@@ -73,6 +74,47 @@ def train_module(
             function(module, x, y, local)
             _check_still_frozen(recipe, module)
         return read_parameters(recipe, module)
+
+
+def train_corrected(
+    recipe: ModuleRecipe,
+    plan: TrainingPlan,
+    steps: CorrectedSteps,
+    base: Int32s,
+    data: LocalData,
+    seed: bytes,
+) -> Float64s:
+    """As `train_module`, with the steps of SCAFFOLD."""
+    device, module = open_device(permission.device()), open_module(recipe)
+    with seeded(seed), running(recipe.module), torch.enable_grad():
+        load_parameters(recipe, module, base)
+        module.to(device).train()
+        names = [sent.names[0] for sent in recipe.tensors if sent.role is TensorRole.TRAINED]
+        state, parts = module.state_dict(keep_vars=True), split_parameters(recipe, steps.correction)
+        optimizer = make_optimizer(plan, module)
+        add_correction(optimizer, [state[name] for name in names], [parts[name] for name in names])
+        for batch in steps.draw_batches(len(data.y), plan.batch, seed):
+            x, y = (torch.from_numpy(cells[batch]).to(device) for cells in (data.x, data.y))
+            optimizer.zero_grad()
+            _mean_loss(recipe, module(x), y).backward()
+            optimizer.step()
+        return read_parameters(recipe, module)
+
+
+def add_correction(optimizer: Any, parameters: Sequence[Any], parts: Sequence[Float32s]) -> None:
+    """Let each step begin as `correct_gradient` does. parts: the correction of each parameter."""
+    corrections = [
+        torch.tensor(part, device=parameter.device).view(parameter.shape)
+        for parameter, part in zip(parameters, parts, strict=True)
+    ]
+
+    def correct(*_: object) -> None:
+        for parameter, correction in zip(parameters, corrections, strict=True):
+            gradient = parameter.grad  # It is sparse for an embedding, and None if it is unused.
+            parameter.grad = correction.clone() if gradient is None else correction + gradient
+        torch.nn.utils.clip_grad_norm_(parameters, GRADIENT_NORM_MAX)
+
+    optimizer.register_step_pre_hook(correct)
 
 
 def _run_epochs(

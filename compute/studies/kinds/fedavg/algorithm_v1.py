@@ -3,14 +3,14 @@
 from dataclasses import replace
 from typing import Final
 
-from compute.studies.kinds.fedavg import algorithm
+from compute.studies.kinds.fedavg import algorithm_v3
 from compute.studies.kinds.fedavg.options import NetworkOptions
-from compute.studies.kinds.fedavg.settings import NetworkSettings, make_settings
+from compute.studies.kinds.fedavg.settings import NetworkSettings
 from p2p_aios.types.studies import StudyKind
 
 
 def _settle(options: NetworkOptions) -> NetworkSettings:
-    settings = make_settings(options)
+    settings = algorithm_v3.settle(options)
     if settings.base:
         from compute.pretrained.api import find_base
 
@@ -19,9 +19,9 @@ def _settle(options: NetworkOptions) -> NetworkSettings:
 
 
 ALGORITHM: Final = replace(
-    algorithm.ALGORITHM,
+    algorithm_v3.ALGORITHM,
     kind=StudyKind("fedavg", 1),
     settle=_settle,
-    discloses=algorithm.say_what_fit_discloses,
+    discloses=algorithm_v3.say_what_fit_discloses,
     steps_max=252,
 )

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Final
 
-from compute.studies.kinds.fedavg import algorithm
+from compute.studies.kinds.fedavg import algorithm_v3
 from p2p_aios.types.studies import StudyKind
 
-ALGORITHM: Final = replace(algorithm.ALGORITHM, kind=StudyKind("fedavg", 2))
+ALGORITHM: Final = replace(algorithm_v3.ALGORITHM, kind=StudyKind("fedavg", 2))

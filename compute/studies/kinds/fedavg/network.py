@@ -1,32 +1,31 @@
-"""Trains a model of any family by federated averaging, and keeps the round with the least loss."""
+"""A network of any family, as the sites know it in the rounds of all versions."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
-from compute.exact.quantize import INT32_MAX, ONE, Float64s, Int32s, Int64s, quantize
+from compute.exact.quantize import INT32_MAX, ONE, Int32s, Int64s, quantize
 from compute.exact.shard import Shard
 from compute.export.api import AllowedFamily
-from compute.features.document import outputs_of
+from compute.features.document import NumberLabel, outputs_of
 from compute.models.family import ModelFamily
+from compute.models.local_data import LocalData
 from compute.models.opening import family_of
 from compute.studies.algorithm import COUNT_BITS, Asking
-from compute.studies.averaging import JointWeights, LocalUpdate
 from compute.studies.kinds.fedavg.inputs import HELD_FOLD, NetworkTable
 from compute.studies.kinds.fedavg.planned import PlannedNetwork, as_allowed
 from compute.studies.kinds.fedavg.settings import NetworkSettings
 from compute.studies.ring import SumLayout
 from compute.studies.rows import SiteRows
-from compute.training.local import plan_of_round, train_model
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.types.model import Objective, count_parameters, is_exact
+from p2p_aios.types.learning import Score
+from p2p_aios.types.model import Objective
 
-LOSS_LAYOUT: Final = ((2, 96),)
-"""The sum of the losses in fixed point, and the rows."""
 SCORED_CELLS_MAX: Final = 1 << 22
 
 
@@ -51,17 +50,35 @@ class JointNetwork:
     def seed(self, *numbers: int) -> bytes:
         return sha256(repr((self.settings.seed, *numbers)).encode())
 
-    def sum_losses(self, rows: SiteRows, parameters: Int32s) -> list[int]:
-        """Of the held-back rows, as `LOSS_LAYOUT` says."""
+    @property
+    def loss_name(self) -> str:
+        return "rmse" if isinstance(self.inputs.features.label, NumberLabel) else "log_loss"
+
+    def in_units(self, loss: Decimal) -> Decimal:
+        """From one of `TrainedNetwork.losses` to the figure that `loss_name` names."""
+        label = self.inputs.features.label
+        return loss.sqrt() * Decimal(label.scale) if isinstance(label, NumberLabel) else loss
+
+    def held_parts(self, rows: SiteRows) -> Iterator[LocalData]:
+        """The held-back rows, in portions that fit into memory."""
+        held = self.inputs.divide(rows)[1]
+        step = max(1, SCORED_CELLS_MAX // held.x.shape[1])
+        return (held.select(slice(at, at + step)) for at in range(0, len(held.y), step))
+
+    def score_held(self, rows: SiteRows, parameters: Int32s) -> Score:
+        loss = correct = count = 0
         with self.opened(rows) as family:
-            held, total = self.inputs.divide(rows)[1], 0
             has_numbers = family.spec.objective is Objective.REGRESSION
-            step = max(1, SCORED_CELLS_MAX // held.x.shape[1])
-            for part in (held.select(slice(at, at + step)) for at in range(0, len(held.y), step)):
+            for part in self.held_parts(rows):
                 labels = quantize(part.y).astype(np.int64) if has_numbers else part.y
                 shard = Shard(quantize(part.x), labels, has_numbers)
-                total += family.score([parameters], [shard], None)[0][0].loss
-        return [total, len(held.y)]
+                score = family.score([parameters], [shard], None)[0][0]
+                loss, correct, count = (
+                    loss + score.loss,
+                    correct + score.correct,
+                    count + len(labels),
+                )
+        return Score(loss, correct, count)
 
     def held_outputs(self, parameters: Int32s, _fit: int, rows: SiteRows, places: Int64s) -> Int32s:
         """With its parameters, a `HeldOutputs`."""
@@ -76,28 +93,9 @@ class TrainedNetwork:
     parameters: Int32s = field(repr=False)
     best: int
     """The round that they are from."""
-    losses: list[Decimal]
-    """After each round, on the held-back rows: the log loss, or the scaled squared error."""
+    losses: Mapping[int, Decimal]
+    """By the round, on the held-back rows: the log loss, or the scaled squared error."""
     held_rows: int
-
-
-def train_network(network: JointNetwork, sites: int) -> Asking[TrainedNetwork]:
-    """A round's loss comes with the first step of the next one, so it needs no step of its own."""
-    planned, step = network.planned, TrainNetwork(network)
-    model = JointWeights((yield from _find_start(network, sites)), sites, _momentum_of(network))
-    yield from model.run_round(step)
-    losses, best, kept = list[Decimal](), 0, model.weights
-    while True:
-        weights = model.weights
-        if len(losses) + 1 < planned.rounds:
-            loss, rows = (yield from model.run_round(step)).sums
-        else:
-            loss, rows = yield SumLosses(network, weights)
-        losses.append(Decimal(loss) / (rows * ONE))
-        if not best or losses[-1] < losses[best - 1]:
-            best, kept = len(losses), weights
-        if len(losses) == planned.rounds or 0 < planned.patience <= len(losses) - best:
-            return TrainedNetwork(_fixed(kept), best, losses, rows)
 
 
 def find_trivial_loss(network: JointNetwork) -> Asking[Decimal | None]:
@@ -108,63 +106,6 @@ def find_trivial_loss(network: JointNetwork) -> Asking[Decimal | None]:
     counts = yield CountHeldClasses(network, classes)
     shares = [Decimal(count) / sum(counts) for count in counts if count]
     return -sum((share * share.ln() for share in shares), Decimal(0))
-
-
-@dataclass(frozen=True, slots=True)
-class TrainNetwork:
-    """A `LocalStep`. A site counts by the rows that it learns from."""
-
-    TAG = "TrainNetwork"
-
-    network: JointNetwork = field(compare=False)
-
-    @property
-    def layout(self) -> SumLayout:
-        return LOSS_LAYOUT
-
-    def train(self, rows: SiteRows, weights: Float64s, number: int) -> LocalUpdate:
-        network, planned, start = self.network, self.network.planned, _fixed(weights)
-        losses = network.sum_losses(rows, start) if number > 1 else [0, 0]
-        plan = plan_of_round(planned.plan, number - 1, planned.rounds)
-        with network.opened(rows):
-            if not len((data := network.inputs.divide(rows)[0]).y):
-                return LocalUpdate(weights, 0, losses)
-            trained = train_model(planned.spec, plan, start, data, network.seed(number, rows.site))
-        return LocalUpdate(trained / ONE, len(data.y), losses)
-
-
-@dataclass(frozen=True, slots=True)
-class StartNetwork:
-    """A `LocalStep` that gives all sites the weights with which the first one would begin."""
-
-    TAG = "StartNetwork"
-
-    network: JointNetwork = field(compare=False)
-
-    @property
-    def layout(self) -> SumLayout:
-        return ()
-
-    def train(self, rows: SiteRows, weights: Float64s, _number: int) -> LocalUpdate:
-        if rows.site:
-            return LocalUpdate(weights, 0)
-        with self.network.opened(rows) as family:
-            return LocalUpdate(family.initial(self.network.seed()) / ONE, 1)
-
-
-@dataclass(frozen=True, slots=True)
-class SumLosses:
-    TAG = "SumLosses"
-
-    network: JointNetwork = field(compare=False)
-    weights: Float64s = field(compare=False, repr=False)
-
-    @property
-    def layout(self) -> SumLayout:
-        return LOSS_LAYOUT
-
-    def measure(self, rows: SiteRows) -> list[int]:
-        return self.network.sum_losses(rows, _fixed(self.weights))
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,22 +125,6 @@ class CountHeldClasses:
         return [*map(int, np.bincount(held, minlength=self.classes))]
 
 
-def _find_start(network: JointNetwork, sites: int) -> Asking[Float64s]:
-    """Those of a module depend on the machine, so they come through a sum."""
-    if is_exact(spec := network.planned.spec):
-        with network.family.allowed():
-            return family_of(spec).initial(network.seed()) / ONE
-    start = JointWeights(np.zeros(count_parameters(spec)), sites)
-    yield from start.run_round(StartNetwork(network))
-    return start.weights
-
-
-def _momentum_of(network: JointNetwork) -> float | Float64s:
-    """Running statistics get none: they are measured, not descended."""
-    momentum = float(network.settings.server_momentum or 0)
-    with network.family.allowed():
-        return momentum and np.where(family_of(network.planned.spec).descended(), momentum, 0.0)
-
-
-def _fixed(weights: Float64s) -> Int32s:
-    return quantize(weights.clip(-INT32_MAX / ONE, INT32_MAX / ONE))
+def fix_weights(weights: NDArray[Any]) -> Int32s:
+    """Round them to fixed point, whose range limits them."""
+    return quantize(weights.astype(np.float64).clip(-INT32_MAX / ONE, INT32_MAX / ONE))

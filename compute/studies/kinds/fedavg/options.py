@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Annotated, Final
 
 from compute.studies.options import Flag, GroupsOption, Variant
@@ -16,7 +17,9 @@ class NetworkOptions(ColumnOptions):
     hidden: Annotated[Sequence[int] | None, _OF_TASKS] = None
     module: Annotated[str | None, _OF_TASKS] = None
     function: Annotated[str | None, _OF_TASKS] = None
-    optimizer: Annotated[str | None, _OF_TASKS] = None
+    optimizer: Annotated[
+        str | None, Flag("NAME", "sgd, adam, or scaffold: SGD for sites that differ.", _NETWORK)
+    ] = None
     rate: Annotated[float | None, _OF_TASKS] = None
     momentum: Annotated[float | None, _OF_TASKS] = None
     weight_decay: Annotated[float | None, _OF_TASKS] = None
@@ -35,11 +38,18 @@ class NetworkOptions(ColumnOptions):
     max_tokens: TokensOption = None
     time: TimeOption = None
     group: GroupsOption = ()
+    start_from: Annotated[
+        str | Path | None,
+        Flag("FOLDER", "Begin with the weights of this earlier study's network.", _NETWORK),
+    ] = None
 
 
 OPTIONS: Final = NetworkOptions
 VARIANT: Final = Variant(
-    lambda given: given.get("model") in ("mlp", "lora") or "module" in given or "hidden" in given,
+    lambda given: (
+        given.get("model") in ("mlp", "lora")
+        or not given.keys().isdisjoint(("module", "hidden", "start_from"))
+    ),
     "a neural network",
     "is for a neural network: --model mlp, --module, or --base with --model lora",
 )

@@ -18,8 +18,14 @@ from compute.models.recipe import downgrade_model
 from compute.models.registry import load_part
 from compute.pretrained.api import find_base
 from compute.studies.algorithm import Asking, StudyFacts, in_slot
-from compute.studies.kinds.fedavg.settings import PLANNING, ROUNDS_MAX, NetworkSettings
+from compute.studies.kinds.fedavg.settings import (
+    PLANNING,
+    ROUNDS_MAX,
+    NetworkSettings,
+    NetworkSettingsV4,
+)
 from compute.studies.ring import SumLayout
+from compute.studies.rounds import training
 from compute.studies.rows import ERROR_FILE, SiteRows
 from compute.training.local import check_step
 from p2p_aios.codec import schema
@@ -53,6 +59,13 @@ class PlannedNetwork:
     """Stop after so many rounds that are not better. 0: never."""
 
 
+@dataclass(frozen=True, slots=True)
+class PlannedNetworkV4(PlannedNetwork):
+    rounds: Annotated[int, Range(1, training.ROUNDS_MAX)]
+    steps: Annotated[int, Range(0, 1 << 40)] = 0
+    """Of each site in a round of SCAFFOLD. 0: the sites make the passes of `plan`."""
+
+
 def agree_on_network(
     settings: NetworkSettings, features: FeaturesDocument, rows: int, study: StudyFacts
 ) -> Asking[PlannedNetwork]:
@@ -69,7 +82,8 @@ def agree_on_network(
     (spelled,) = yield SpellNetwork(marking, size)
     if _mark(data := spelled.to_bytes(size)) != [digest, size]:
         raise ValueError("this is not the plan that the sites have made")
-    network = schema.decode(PlannedNetwork, data, size)
+    form = PlannedNetworkV4 if isinstance(settings, NetworkSettingsV4) else PlannedNetwork
+    network = schema.decode(form, data, size)
     check_model(network.spec)
     check_features_fit(features, network.spec)
     if tuple(map(cid_of, network.recipes)) != model_documents(network.spec):
@@ -102,8 +116,7 @@ class MarkNetwork:
     def plan(self, rows: SiteRows) -> bytes:
         if MarkNetwork not in rows.memo:
             with as_allowed(rows, self.settings, self.features):
-                plan = load_part(f"{PLANNING}:plan_network")
-                network = PlannedNetwork(*plan(self.features, self.rows, self.settings.wishes))
+                network = _plan(self.settings, self.features, self.rows)
             if self.version == 1 and self.settings.base:
                 spec, recipe = downgrade_model(network.spec, network.recipes[0])
                 network = replace(network, spec=spec, recipes=(recipe,))
@@ -163,6 +176,14 @@ def as_allowed(
                 f"It gets (rows, {features.width}) and must give (rows, {outputs_of(features)[0]})"
             )
             raise Invalid(fault.code, why) from None
+
+
+def _plan(settings: NetworkSettings, features: FeaturesDocument, rows: int) -> PlannedNetwork:
+    if not isinstance(settings, NetworkSettingsV4):
+        plan = load_part(f"{PLANNING}:plan_network")
+        return PlannedNetwork(*plan(features, rows, settings.wishes))
+    plan = load_part(f"{PLANNING}:{'plan_scaffold' if settings.is_corrected else 'plan_network'}")
+    return PlannedNetworkV4(*plan(features, rows, settings.wishes))
 
 
 def _mark(data: bytes) -> list[int]:

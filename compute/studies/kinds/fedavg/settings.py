@@ -9,7 +9,9 @@ from compute.features.document import FeatureText
 from compute.models.pytorch.state import is_import_path
 from compute.models.registry import load_part
 from compute.studies.kinds.fedavg.options import NetworkOptions
+from compute.studies.rounds import training
 from compute.studies.rows import RowNeeds
+from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from compute.studies.training import settings as tables
 from compute.studies.training.options import as_table_training
 from compute.studies.training.settings import TrainSettings, TrainTexts
@@ -19,6 +21,12 @@ from p2p_aios.types.model import ModulePath
 from p2p_aios.types.pretrained import PretrainedBase, check_pretrained
 
 ROUNDS_MAX: Final = 100
+"""Up to version 3."""
+SCAFFOLD: Final = "scaffold"
+SCAFFOLD_ROUNDS_MIN: Final = 20
+"""In fewer, the joint momentum has no time to settle, so SCAFFOLD is not the default."""
+JOINT_MOMENTUM: Final = 0.8
+"""With SCAFFOLD."""
 TOKENS: Final = 256
 PLANNING: Final = "compute.planning.study_network"
 """It stands above the studies, as the planners of the families do."""
@@ -90,6 +98,29 @@ class NetworkSettings:
         return {name: value for name, value in asked.items() if value not in (None, "", ())}
 
 
+@dataclass(frozen=True, slots=True)
+class NetworkSettingsV4(NetworkSettings):
+    rounds: Annotated[int, Range(1, training.ROUNDS_MAX)] | None = None
+    start_bytes: Annotated[int, Range(0, ATTACHMENT_BYTES_MAX)] = 0
+    """The size of the attachment, which has the first weights. 0: they are new."""
+
+    @property
+    def is_corrected(self) -> bool:
+        """Whether the sites use SCAFFOLD. By default they do, unless an option would then change
+        its meaning."""
+        if self.optimizer:
+            return self.optimizer == SCAFFOLD
+        own = (self.rate, self.momentum, self.weight_decay, self.epochs, self.server_momentum)
+        has_rounds = self.rounds is None or self.rounds >= SCAFFOLD_ROUNDS_MIN
+        return self.model == "mlp" and has_rounds and all(value is None for value in own)
+
+    @property
+    def joint_momentum(self) -> float:
+        if self.server_momentum is None:
+            return JOINT_MOMENTUM if self.is_corrected else 0.0
+        return float(self.server_momentum)
+
+
 _SHARED: Final = ({f.name for f in fields(TrainSettings)} - {"model"}) & {
     f.name for f in fields(NetworkSettings)
 }
@@ -118,6 +149,25 @@ def make_settings(options: NetworkOptions) -> NetworkSettings:
     return settings
 
 
+def make_settings_v4(options: NetworkOptions) -> NetworkSettingsV4:
+    """Without the first weights. Raises as `make_settings`."""
+    rounds, optimizer = options.rounds, options.optimizer
+    is_round_count = type(rounds) is int and 1 <= rounds <= training.ROUNDS_MAX
+    _refuse(
+        (rounds is not None and not is_round_count, f"--rounds takes 1 to {training.ROUNDS_MAX:,}"),
+        (
+            optimizer not in (None, "sgd", "adam", SCAFFOLD),
+            "--optimizer takes sgd, adam or scaffold",
+        ),
+    )
+    local = "sgd" if optimizer == SCAFFOLD else optimizer
+    earlier = make_settings(replace(options, rounds=None, optimizer=local))
+    shared = {field.name: getattr(earlier, field.name) for field in fields(earlier)}
+    settings = NetworkSettingsV4(**shared | {"rounds": rounds, "optimizer": optimizer})
+    needs(settings)
+    return settings
+
+
 def needs(settings: NetworkSettings) -> RowNeeds:
     """Raises Invalid: `wish_malformed`, and as that of a training on tables."""
     texts = [getattr(settings, name) or "0" for name in (*_DECIMALS, "server_momentum")]
@@ -135,6 +185,11 @@ def needs(settings: NetworkSettings) -> RowNeeds:
             _OTHER_MODEL,
         ),
     )
+    if isinstance(settings, NetworkSettingsV4) and settings.is_corrected:
+        _refuse(
+            (float(settings.momentum or 0), "--momentum is only for --optimizer sgd"),
+            (settings.function, "--function trains in its own way, so not by --optimizer scaffold"),
+        )
     if base:
         check_pretrained(base)
     return replace(tables.needs(settings.table), modules=settings.modules, base=base)
