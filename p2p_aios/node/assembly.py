@@ -29,6 +29,7 @@ from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.peers.gate import guarded
 from p2p_aios.node.peers.introductions import Introductions
 from p2p_aios.node.peers.ipfs import Announcements, PublicBlocks
+from p2p_aios.node.peers.rounds import RoundPeers
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.transit.links import PeerLinks
@@ -46,6 +47,7 @@ from p2p_aios.node.work.dormant import BitcoinWork
 from p2p_aios.node.work.gateway import GATEWAY_LOG, Gateway, GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, make_tools
 from p2p_aios.node.work.revealed import WaitingReveals
+from p2p_aios.rpc.chain.running import RoundSettings
 from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
@@ -115,6 +117,7 @@ async def open_parts(
             finality=finality,
             blobs=blobs,
             transit=transit,
+            rounds=RoundPeers(network, chain, _round_settings(config, genesis)),
             key=identity.validator,
             beacon=beacon,
             voting=voting,
@@ -188,6 +191,12 @@ def _open_files(
     columns = ColumnStore(data / "columns")
     stack.callback(columns.close)
     return blobs, columns
+
+
+def _round_settings(config: NodeConfig, genesis: Genesis) -> RoundSettings:
+    results_ms = retention_periods(config.store, genesis).models_ms
+    folder = str(config.node.data / "rounds")
+    return RoundSettings(folder, config.store.round_quota_bytes, results_ms)
 
 
 def _provider_address(config: NodeConfig, network: Network) -> str:

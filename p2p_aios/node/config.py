@@ -74,6 +74,7 @@ from p2p_aios.types.batch_api import API_KEYS_MAX, KEY_NAME_BYTES_MAX
 from p2p_aios.types.brought import BroughtMib
 from p2p_aios.types.node_jobs import DISK_MIB, FILE_MIB
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, AllowedBases
+from p2p_aios.types.rounds import ROUND_QUOTA_BYTES
 from p2p_aios.types.storage import PRICED_LEAVES
 from p2p_aios.units import Address, Amount, parse_amount
 
@@ -273,6 +274,8 @@ class StoreSection:
     see `node.archivist`."""
     keep_rounds_days: Days | None = None
     """The same for the blobs with which its rounds can be calculated again."""
+    round_quota_bytes: int = ROUND_QUOTA_BYTES
+    """Largest total size of what the sites of studies upload for their rounds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,7 +365,7 @@ def _check_values(config: NodeConfig) -> None:
         _ = config.provider.offer
     if config.jobs is not None:
         _check_jobs(config, config.jobs)
-    keep, quota = config.store.keep_blocks, config.store.blob_quota_bytes
+    keep = config.store.keep_blocks
     if keep == 0 and config.store.keep_history_days not in (None, float("inf")):
         raise Invalid(
             "config_out_of_range",
@@ -374,10 +377,9 @@ def _check_values(config: NodeConfig) -> None:
             "config_out_of_range",
             f"store.keep_blocks is {keep}; it must be 0 (all) or at least {KEEP_BLOCKS_MIN}",
         )
-    if quota <= 0:
-        raise Invalid(
-            "config_out_of_range", f"store.blob_quota_bytes is {quota}; it must be positive"
-        )
+    for name in ("blob_quota_bytes", "round_quota_bytes"):
+        if (quota := getattr(config.store, name)) <= 0:
+            raise Invalid("config_out_of_range", f"store.{name} is {quota}; it must be positive")
     if config.log.level not in LOG_LEVELS:
         raise Invalid(
             "config_out_of_range",

@@ -132,6 +132,7 @@ listen = {rpc_listen}
 # keep_blocks = 7200                # past blocks whose state is kept; 0 keeps all
 {keep_history_days}    # for how long blocks and their receipts are kept
 # blob_quota_bytes = 8589934592
+# round_quota_bytes = 34359738368   # for what the sites of studies upload during a round
 # keep_models_days = 365            # after the end of their task; or "forever"
 # keep_rounds_days = 30             # the same for all that is needed to verify the rounds
 

@@ -11,6 +11,7 @@ from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.peers.introductions import Introductions
 from p2p_aios.node.peers.ipfs import Announcements
+from p2p_aios.node.peers.rounds import RoundPeers
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.transit.service import TransitService
 from p2p_aios.node.voting.beacon import Beacon
@@ -36,6 +37,7 @@ class Parts:
     finality: Finality
     blobs: BlobService
     transit: TransitService
+    rounds: RoundPeers
     key: KeyPair | None
     """Key of the validator. None for an observer."""
     beacon: Beacon | None

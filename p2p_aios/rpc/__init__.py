@@ -2,5 +2,6 @@
 
 Follow a call: `server` accepts it, `http` reads it, and `app` routes it, or `websocket` with its
 `topics`. `jsonrpc` finds one of the `methods`, which asks `chain` or `accounts`. Blobs go through
-`transfer`. `hosting` puts all this and `metrics` together, within `config` and `client_limits`.
+`transfer`, and the items of studies through `rounds`. `hosting` puts all this and `metrics`
+together, within `config` and `client_limits`.
 """

@@ -32,6 +32,9 @@ from p2p_aios.rpc.http.listening import certificate_of, open_listeners, url_of
 from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.rpc.jsonrpc.dispatch import CallMeter
 from p2p_aios.rpc.jsonrpc.registry import JobService, Service
+from p2p_aios.rpc.rounds.items import RoundItems
+from p2p_aios.rpc.rounds.keeping import RoundKeeper
+from p2p_aios.rpc.rounds.routes import RoundRoutes
 
 DEAD_S: Final = 60
 """If a client does not acknowledge bytes for this time, its connection is closed."""
@@ -73,11 +76,18 @@ async def serve_rpc(
         quotas=UploadQuotas(backend, standings, config.limits),
         jobs=jobs,
     )
+    keeper = None
+    if (rounds := backend.rounds) is not None:
+        keeper = RoundKeeper(backend, rounds.settings)
+        round_routes = RoundRoutes(keeper, RoundItems(keeper, rounds), access, service.fetches)
+        routes = (*routes, *round_routes.list_routes())
     app = make_app(service, config, access, meter or CallMeter(), sign_in, routes)
     if listeners is None:
         listeners = await open_listeners(config)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(readers.run, feed)
+        if keeper is not None:
+            nursery.start_soon(keeper.run, feed)
         await serve_app(app, access, config, listeners, tls=certificate, task_status=task_status)
 
 

@@ -8,6 +8,7 @@ clients (`p2p_aios.rpc.server`), and it can run through hundreds of blocks in a 
 import tempfile
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
@@ -32,6 +33,7 @@ from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.serving.running import LocalNode
 from p2p_aios.node.transit.service import NoLinks, TransitService
 from p2p_aios.rpc.chain.feed import Feed
+from p2p_aios.rpc.chain.running import RoundSettings, WantedItem
 from p2p_aios.rpc.chain.stored import StoredBackend
 from p2p_aios.sdk.client import require_success
 from p2p_aios.storage.blobs import BlobStore
@@ -41,6 +43,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.rounds import ROUND_QUOTA_BYTES
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.types.vote import Ballot, Certificate, Vote, VoteKind, ballot_digest
 from p2p_aios.units import Hash, Millis, View
@@ -59,6 +62,17 @@ NOBODY: Final[Any] = SimpleNamespace(
 """The network of a node that has no peers."""
 
 
+@dataclass(slots=True)
+class LonelyRounds:
+    """Implements `rpc.chain.running.RoundsNode` for a node that has no peers."""
+
+    settings: RoundSettings
+
+    async def fetch(self, wanted: WantedItem, draft: Path) -> bool:
+        del wanted, draft
+        return False
+
+
 class Solo(StoredBackend):
     """The backend of the RPC on a chain that grows on demand. For `open_solo` only."""
 
@@ -68,6 +82,7 @@ class Solo(StoredBackend):
         self.key = key
         """Of the only validator."""
         self.feed = Feed()
+        self.round_node = LonelyRounds(RoundSettings(str(blobs.root / "rounds"), ROUND_QUOTA_BYTES))
         self._building = trio.Lock()
         self._news = trio.Event()
         self.restart()
@@ -92,6 +107,7 @@ class Solo(StoredBackend):
             finality=self.finality,
             blobs=self.blob_service,
             transit=self._transit,
+            rounds=self.round_node,
             key=self.key,
             voting=None,
             gateway=None,

@@ -19,6 +19,7 @@ class ChainBackend(StoredBackend):
             chain=chain,
             transactions=SimpleNamespace(mempool=Mempool(), outcomes=Outcomes()),
             key=None,
+            rounds=None,
             work=None,
             voting=None,
             gateway=None,

@@ -39,7 +39,7 @@ OWN_SETTINGS: Final = ("genesis", "peer_key", "validator_key", "checkpoint")
 BESIDE: Final = ("*.pem", "*.pub", "entry.json", "founding.json", "tls/*")
 """Files in the node's folder that no setting names, such as the key of the validator's owner."""
 LEFT_OUT: Final = (
-    *(JOURNAL, "history", "bitcoin", "chain/compacting"),
+    *(JOURNAL, "history", "bitcoin", "chain/compacting", "rounds"),
     *("blobs/incoming", "blobs/uploads", "blobs/quarantine", "blobs/transit"),
 )
 """Folders in `data`. Except for the journal, the node makes them again, or its clients do."""

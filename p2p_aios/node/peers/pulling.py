@@ -27,7 +27,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.network.penalties import GARBAGE
 from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.peers.holders import Holders
-from p2p_aios.node.peers.searching import Search, Speeds
+from p2p_aios.node.peers.searching import BlobRequests, Search, Speeds
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.types.request import (
     BLOBS_TOGETHER_MAX,
@@ -45,7 +45,6 @@ from p2p_aios.units import Address, Cid
 
 if TYPE_CHECKING:  # A chain without peers does not load libp2p.
     from p2p_aios.network.node import Network
-    from p2p_aios.network.requests import Requests
 
 CHUNK_S_MAX: Final = 6.0
 """Time limit for the first chunk. It is half of the usual time for attestations in a learning
@@ -72,14 +71,16 @@ class Puller:
         self,
         network: "Network",
         blob_bytes_max: int,
-        requests: "Requests | None" = None,
+        requests: BlobRequests | None = None,
         slowness: int = 1,
+        speeds: Speeds | None = None,
     ) -> None:
-        """requests: another protocol for `pull_from`. slowness: lowers the minimum speed."""
+        """requests: another protocol, for all but `pull_together`. slowness: lowers the minimum
+        speed. speeds: what other pullers have learned about the peers."""
         self._requests, self._slowness = requests, slowness
         self._network = network
         self._blob_bytes_max = blob_bytes_max
-        self._speeds = Speeds()
+        self._speeds = speeds or Speeds()
 
     @property
     def _chunk_s_max(self) -> float:
@@ -92,19 +93,22 @@ class Puller:
         bytes_max: int,
         rounds: int,
         holders: Collection[bytes] = (),
-    ) -> None:
+    ) -> bytes:
         """Write a blob to `file` in chunks, and check it. holders: peers that should have it.
 
-        Raises Unavailable: `blob_absent`, `storage_failed`.
+        Returns the peer that has sent it. Raises Unavailable: `blob_absent`, `storage_failed`.
         """
         too_slow, limit = set[bytes](), min(bytes_max, self._blob_bytes_max)
         for attempt in range(rounds):
             if attempt:
                 await trio.sleep(PAUSE_S)
-            search = Search(self._network, self._speeds, cid, holders, too_slow, limit)
+            search = Search(
+                self._network, self._speeds, cid, holders, too_slow, limit, self._requests
+            )
             while (peer := await search.next_peer()) is not None:
                 try:
-                    return await self.pull_from(peer, cid, file, limit)
+                    await self.pull_from(peer, cid, file, limit)
+                    return peer
                 except OSError as error:
                     raise Unavailable("storage_failed", f"cannot store a blob: {error}") from error
                 except (Invalid, Unavailable) as error:

@@ -11,7 +11,7 @@ import math
 import random
 from collections.abc import Collection, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 import trio
 
@@ -42,6 +42,14 @@ LATELY_MAX: Final = 256
 """Largest number of peers whose speed is remembered."""
 
 log = logging.getLogger(__name__)
+
+
+class BlobRequests(Protocol):
+    """Sends the requests for blobs, as `network.requests.Requests` does."""
+
+    async def request(
+        self, peer: bytes, payload: bytes, *, deadline_s: float, bytes_max: int
+    ) -> bytes: ...
 
 
 class Speeds:
@@ -85,10 +93,12 @@ class Search:
         holders: Collection[bytes],
         without: Collection[bytes] = (),
         bytes_max: int = BLOB_BYTES_MAX,
+        requests: BlobRequests | None = None,
     ) -> None:
         """holders: peers that should have the blob. without: peers that are not asked. bytes_max:
-        who has a larger blob counts as having none."""
+        who has a larger blob counts as having none. requests: another protocol."""
         self._network = network
+        self._requests = requests
         self._speeds = speeds
         self._cid = cid
         self._bytes_max = bytes_max
@@ -142,7 +152,7 @@ class Search:
 
         async def ask(peer: bytes) -> None:
             try:
-                answer = await self._network.requests.request(
+                answer = await (self._requests or self._network.requests).request(
                     peer,
                     encode_request(HasBlob(self._cid)),
                     deadline_s=ASKED_S_MAX,

@@ -68,7 +68,8 @@ async def _serve(
     begin: Begin, node: socket.socket, listening: list[socket.socket], rulebook: Rulebook
 ) -> None:
     node.setblocking(False)
-    link = NodeLink(trio.SocketStream(trio.socket.from_stdlib_socket(node)), Path(begin.blobs))
+    stream = trio.SocketStream(trio.socket.from_stdlib_socket(node))
+    link = NodeLink(stream, Path(begin.blobs), begin.rounds)
     listeners = [trio.SocketListener(trio.socket.from_stdlib_socket(each)) for each in listening]
     store = open_reading(Path(begin.chain))
     async with trio.open_nursery() as nursery:

@@ -15,7 +15,7 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import encode_frame
-from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, is_corrupt
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, is_corrupt, require
 from p2p_aios.mempool.mempool import Mempool
 from p2p_aios.node.serving.messages import (
     BEAT_S,
@@ -29,6 +29,7 @@ from p2p_aios.node.serving.messages import (
     AskRetention,
     AskStatus,
     CidList,
+    FetchItem,
     Found,
     KeepBlobs,
     Kept,
@@ -57,6 +58,7 @@ from p2p_aios.node.serving.messages import (
 )
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.rpc.chain.running import PULLS_MAX, RunningNode
+from p2p_aios.storage.rounds import drafts_of
 from p2p_aios.units import Address, Hash, Height
 
 SAVED_S_MAX: Final = 0.5
@@ -174,6 +176,7 @@ class ChildLink:
                     | AskAddress()
                     | PutTransit()
                     | LendTransit()
+                    | FetchItem()
                 ):
                     await blobs.send(asked)
                 case AskPeers():
@@ -229,6 +232,10 @@ class ChildLink:
                     return await self._node.retention(cids)
                 case AskAddress() | PutTransit() | LendTransit():
                     return await self._answer_transit(question)
+                case FetchItem(wanted, name):
+                    rounds = require(self._node.rounds, "the child was told of a round store")
+                    draft = drafts_of(Path(rounds.settings.folder)) / Path(name).name
+                    return CidList((wanted.cid,) if await rounds.fetch(wanted, draft) else ())
             assert_never(question)
         except (Invalid, Unavailable) as error:
             return refusal_of(error)

@@ -11,7 +11,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
-from p2p_aios.rpc.chain.running import Submission, Undecided
+from p2p_aios.rpc.chain.running import RoundSettings, Submission, Undecided, WantedItem
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.types.confidential import NodeAddress
 from p2p_aios.types.node_jobs import JobSettings
@@ -54,6 +54,7 @@ class Begin:
     log_level: Annotated[str, Size(1, 16)]
     log_format: Annotated[str, Size(1, 16)]
     jobs: JobSettings | None = None
+    rounds: RoundSettings | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +153,15 @@ class LendTransit:
     account: Address | None
 
 
+@dataclass(frozen=True, slots=True)
+class FetchItem:
+    """Answered by CidList with the item, if a peer has sent it."""
+
+    wanted: WantedItem
+    name: Annotated[str, Size(1, 64)]
+    """Of a file among the drafts of the round store."""
+
+
 Question = Annotated[
     AskStatus
     | AskPeers
@@ -167,7 +177,8 @@ Question = Annotated[
     | AskRetention
     | AskAddress
     | PutTransit
-    | LendTransit,
+    | LendTransit
+    | FetchItem,
     Variants(
         {
             1: AskStatus,
@@ -185,6 +196,7 @@ Question = Annotated[
             13: PutTransit,
             14: LendTransit,
             15: WithdrawBlob,
+            16: FetchItem,
         }
     ),
 ]

@@ -24,6 +24,7 @@ from p2p_aios.node.serving.messages import (
     AskRetention,
     AskStatus,
     CidList,
+    FetchItem,
     Found,
     KeepBlobs,
     Kept,
@@ -51,7 +52,7 @@ from p2p_aios.node.serving.messages import (
 )
 from p2p_aios.node.serving.sharing import SharedQuestion
 from p2p_aios.node.streams import FrameReader
-from p2p_aios.rpc.chain.running import PULLS_MAX, Submission, Undecided
+from p2p_aios.rpc.chain.running import PULLS_MAX, RoundSettings, Submission, Undecided, WantedItem
 from p2p_aios.storage.blob_files import path_of, transit_of, uploads_of
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.transit import TransitSender, TransitUpload
@@ -67,7 +68,9 @@ R = TypeVar("R")
 class NodeLink:
     """Sends questions to the node, and remembers the nonces from its mempool."""
 
-    def __init__(self, stream: trio.abc.Stream, blobs: Path) -> None:
+    def __init__(
+        self, stream: trio.abc.Stream, blobs: Path, rounds: RoundSettings | None = None
+    ) -> None:
         self._stream = stream
         self._root = blobs
         self._writing = trio.Lock()
@@ -80,6 +83,7 @@ class NodeLink:
         self._pulls = trio.Semaphore(PULLS_MAX)
         self._kept = trio.Semaphore(KEPT_MAX)
         self.transit = TransitLink(self._ask, transit_of(blobs), self._kept, self._pulls)
+        self.rounds = None if rounds is None else RoundsLink(self._ask, rounds, self._pulls)
         self._status = SharedQuestion(self._ask_status)
         self._peers = SharedQuestion(self._ask_peers)
         self._metrics = SharedQuestion(self._ask_metrics)
@@ -279,3 +283,20 @@ class TransitLink:
         async with self._kept if await self.has(cid) else self._pulls:
             lent: Lent = await self._ask(LendTransit(job, cid, account), Lent)
         return Path(require(lent.path, "the node raises an error for a missing blob"))
+
+
+class RoundsLink:
+    """Implements `rpc.chain.running.RoundsNode`, within the link's limit for pulls."""
+
+    def __init__(
+        self,
+        ask: Callable[[Question, type[Any]], Awaitable[Any]],
+        settings: RoundSettings,
+        pulls: trio.Semaphore,
+    ) -> None:
+        self._ask, self.settings, self._pulls = ask, settings, pulls
+
+    async def fetch(self, wanted: WantedItem, draft: Path) -> bool:
+        async with self._pulls:
+            found: CidList = await self._ask(FetchItem(wanted, draft.name), CidList)
+        return bool(found.cids)

@@ -79,6 +79,7 @@ class RpcProcess:
             self._config.log.level,
             self._config.log.format,
             job_settings_of(self._config, *self._listeners[0].socket.getsockname()[:2]),
+            parts.rounds.settings,
         )
         self._first_frame = encode_frame(schema.encode_as(NodeFrame, begin))
         self._begun.set()

@@ -11,7 +11,7 @@ import p2p_aios
 from p2p_aios.errors import AiosError
 from p2p_aios.network.identity import format_peer
 from p2p_aios.node.voting.watch import seat_state
-from p2p_aios.rpc.chain.running import Submission, TransitNode, Undecided
+from p2p_aios.rpc.chain.running import RoundsNode, Submission, TransitNode, Undecided
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import GatewayState, NodeStatus, PeerView, SeatState
 from p2p_aios.units import Address, Cid, Hash, Millis, View
@@ -36,6 +36,10 @@ class LocalNode:
     @property
     def transit(self) -> TransitNode:
         return self._parts.transit
+
+    @property
+    def rounds(self) -> RoundsNode | None:
+        return self._parts.rounds
 
     async def status(self) -> NodeStatus:
         chain, voting = self._parts.chain, self._parts.voting

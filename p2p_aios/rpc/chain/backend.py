@@ -13,7 +13,7 @@ from typing import BinaryIO, Protocol, TypeVar
 from p2p_aios.errors import AiosError
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.query import Query
-from p2p_aios.rpc.chain.running import Submission, TransitNode
+from p2p_aios.rpc.chain.running import RoundsNode, Submission, TransitNode
 from p2p_aios.rpc.work.history import WorkHistory
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.compute import JobId
@@ -37,6 +37,11 @@ class Backend(Protocol):
 
     @property
     def transit(self) -> TransitNode: ...
+
+    @property
+    def rounds(self) -> RoundsNode | None:
+        """None if it has no round store."""
+        ...
 
     async def status(self) -> NodeStatus: ...
 

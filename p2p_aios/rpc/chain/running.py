@@ -7,10 +7,12 @@ little work for a node that votes.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Annotated, Final, Protocol
 
+from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import AiosError
 from p2p_aios.types.retention import Retention
+from p2p_aios.types.rounds import ADDED_CHUNKS_MAX, ITEM_BYTES_MAX
 from p2p_aios.types.transaction import RawTransaction
 from p2p_aios.types.transit import TransitSender, TransitUpload
 from p2p_aios.types.views import NodeStatus, PeerView
@@ -19,6 +21,9 @@ from p2p_aios.units import Address, Cid, Hash
 PULLS_MAX: Final = 8
 """Largest number of blobs that the node fetches from its peers for clients at the same time. This
 can take minutes."""
+
+SlotName = Annotated[str, Size(1, 16)]
+"""A slot of the round store, as `str` writes it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +44,42 @@ class Submission:
     raw: RawTransaction
     replaces: Hash | None = None
     """The only waiting transaction that it may replace."""
+
+
+@dataclass(frozen=True, slots=True)
+class RoundSettings:
+    """Where a node has its round store, and its limits."""
+
+    folder: Annotated[str, Size(1, 4096)]
+    quota_bytes: int
+    results_ms: int | None = None
+    """For how long results are kept after the end of their study. None: for ever."""
+
+
+@dataclass(frozen=True, slots=True)
+class WantedItem:
+    """An item of a round that the node lacks."""
+
+    study: Hash
+    slot: SlotName
+    cid: Cid
+    bytes_max: Annotated[int, Range(0, ITEM_BYTES_MAX)]
+    place: Annotated[int, Range(0, ADDED_CHUNKS_MAX)] = 0
+    """Its place in a sum. Chunks of the same place are mostly at the same peer."""
+
+
+class RoundsNode(Protocol):
+    """What a node does for the round store, which its RPC keeps (`rpc.rounds`)."""
+
+    @property
+    def settings(self) -> RoundSettings: ...
+
+    async def fetch(self, wanted: WantedItem, draft: Path) -> bool:
+        """Search an item at the peers. Returns whether `draft` has it now, checked.
+
+        draft: an existing file among the store's drafts. Raises Unavailable(`storage_failed`).
+        """
+        ...
 
 
 class TransitNode(Protocol):
@@ -82,6 +123,11 @@ class RunningNode(Protocol):
 
     @property
     def transit(self) -> TransitNode: ...
+
+    @property
+    def rounds(self) -> RoundsNode | None:
+        """None if it has no round store."""
+        ...
 
     async def status(self) -> NodeStatus: ...
 

@@ -25,7 +25,7 @@ from p2p_aios.rpc.chain.handovers import kept_committee, prove_block
 from p2p_aios.rpc.chain.history import prove_state, read_range
 from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.rpc.chain.reading import note_reading
-from p2p_aios.rpc.chain.running import RunningNode, Submission, TransitNode
+from p2p_aios.rpc.chain.running import RoundsNode, RunningNode, Submission, TransitNode
 from p2p_aios.rpc.chain.submissions import Submissions
 from p2p_aios.rpc.work.history import WorkHistory
 from p2p_aios.store.snapshot import LastingTransaction, Snapshot
@@ -98,6 +98,10 @@ class StoredBackend:
     @property
     def transit(self) -> TransitNode:
         return self._node.transit
+
+    @property
+    def rounds(self) -> RoundsNode | None:
+        return self._node.rounds
 
     async def status(self) -> NodeStatus:
         return await self._node.status()

@@ -118,6 +118,7 @@ class Connection:
         scope["caller"] = caller = await self._access.identify(
             self._client[0], Headers(scope=scope)
         )
+        scope["visitor"] = self._visitor
         self._visitor.name, self._visitor.is_exempt = caller.name, caller.is_exempt
         try:
             self._admit(caller)

@@ -8,8 +8,8 @@ The encrypted blobs of confidential parts go the same way under `/transit/<cid>[
 
 import os
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import BinaryIO, Final, NamedTuple
@@ -59,6 +59,9 @@ BLOB_BYTES_PER_CALL: Final = 1 << 14
 BONDED_BYTES_PER_CALL: Final = 1 << 17
 """The same for a worker."""
 _RANGE: Final = re.compile(r"bytes=([0-9]{0,15})-([0-9]{0,15})", re.ASCII | re.IGNORECASE)
+
+Pace = Callable[[trio.CancelScope], Awaitable[None]]
+"""Gets the time limit of a download, and waits until the next piece may be sent."""
 
 
 class ByteRange(NamedTuple):
@@ -110,25 +113,16 @@ class BlobRoutes:
         size = int(request.headers.get("content-length", self._bytes_max))
         if size > self._bytes_max:
             raise Invalid("body_too_large", f"at most {self._bytes_max} bytes are accepted here")
-        seconds_max = BLOB_S_MAX + size / BLOB_BYTES_PER_S_MIN
-        with trio.move_on_after(seconds_max):
-            try:
-                if is_transit and expected is not None:
-                    upload = TransitUpload(expected, size, _job_of(request))
-                    return await _store_transit(service, request, upload)
-                async with (
-                    service.uploading(size),
-                    open_draft(
-                        backend.uploads, request.stream(), self._bytes_max, expected
-                    ) as draft,
-                ):
-                    await backend.put_blob(draft.path, draft.cid, service.caller.is_operator)
-                    return BlobView(draft.cid, draft.size)
-            except ClientDisconnect:
-                raise Unavailable(
-                    "client_gone", "the connection closed before the end of the body"
-                ) from None
-        raise Unavailable("body_too_slow", f"the body did not arrive within {seconds_max:.0f} s")
+        with receiving(size):
+            if is_transit and expected is not None:
+                upload = TransitUpload(expected, size, _job_of(request))
+                return await _store_transit(service, request, upload)
+            async with (
+                service.uploading(size),
+                open_draft(backend.uploads, request.stream(), self._bytes_max, expected) as draft,
+            ):
+                await backend.put_blob(draft.path, draft.cid, service.caller.is_operator)
+                return BlobView(draft.cid, draft.size)
 
     async def get(self, request: Request) -> Response:
         """`GET /blob/<cid>`: its bytes, or those in `Range`. `HEAD`: only their number."""
@@ -154,7 +148,9 @@ class BlobRoutes:
                 file = stack.enter_context(await open_transit(service, job, cid))
                 calls = BLOB_PIECE_BYTES // BONDED_BYTES_PER_CALL
                 pace = partial(self._access.pace_download, caller, calls)
-                answer = _Sending(stack.pop_all(), cid, file, file.seek(0, os.SEEK_END), None, pace)
+                answer = _send_blob(
+                    stack.pop_all(), cid, file, file.seek(0, os.SEEK_END), None, pace
+                )
                 answer.headers["cache-control"] = "no-store"
                 return answer
             raise outdone()
@@ -184,9 +180,9 @@ class BlobRoutes:
             if sent > BLOCK_BYTES_MAX:
                 calls = BLOB_PIECE_BYTES // bytes_per_call
                 pace = partial(self._access.pace_download, caller, calls)
-                return _Sending(stack.pop_all(), cid, file, size, part, pace)
+                return _send_blob(stack.pop_all(), cid, file, size, part, pace)
             self._access.charge_afterwards(caller, sent // bytes_per_call)
-            return _Sending(stack.pop_all(), cid, file, size, part)
+            return _send_blob(stack.pop_all(), cid, file, size, part)
         raise outdone()
 
     def hold(self, request: Request) -> AbstractContextManager[object]:
@@ -206,6 +202,21 @@ class BlobRoutes:
             service = self._service.for_client(caller_of(request))
             return await find_blob(service, cid, fetched_bytes_max)
         raise Unavailable("deadline_exceeded", "the blob was not found in time; try later")
+
+
+@contextmanager
+def receiving(size: int) -> Iterator[None]:
+    """Limit the time of an upload. Raises Unavailable: `body_too_slow`, `client_gone`."""
+    seconds_max = BLOB_S_MAX + size / BLOB_BYTES_PER_S_MIN
+    with trio.move_on_after(seconds_max) as limit:
+        try:
+            yield
+        except ClientDisconnect:
+            raise Unavailable(
+                "client_gone", "the connection closed before the end of the body"
+            ) from None
+    if limit.cancelled_caught:
+        raise Unavailable("body_too_slow", f"the body did not arrive within {seconds_max:.0f} s")
 
 
 async def _store_transit(service: Service, request: Request, upload: TransitUpload) -> BlobView:
@@ -239,28 +250,35 @@ def blob_headers(cid: Cid, size: int, part: ByteRange | None) -> dict[str, str]:
     return headers
 
 
-class _Sending(StreamingResponse):
-    """Closes `stack`, with the file and the slot, when all is written or the time is up."""
+def _send_blob(
+    stack: ExitStack,
+    cid: Cid,
+    file: BinaryIO,
+    size: int,
+    part: ByteRange | None,
+    pace: Pace | None = None,
+) -> Response:
+    file.seek(0 if part is None else part.start)
+    return FileAnswer(stack, file, blob_headers(cid, size, part), pace)
+
+
+class FileAnswer(StreamingResponse):
+    """Sends as much of a file, from its position on, as `headers` announce.
+
+    Closes `stack`, with the file and the slot, when all is written or the time is up.
+    """
 
     def __init__(
         self,
         stack: ExitStack,
-        cid: Cid,
         file: BinaryIO,
-        size: int,
-        part: ByteRange | None,
-        pace: Callable[[trio.CancelScope], Awaitable[None]] | None = None,
+        headers: dict[str, str],
+        pace: Pace | None = None,
+        piece_bytes: int = BLOB_PIECE_BYTES,
     ) -> None:
-        """pace: gets the time limit, and waits until the next piece may be sent."""
-        start, length = (0, size) if part is None else part
-        file.seek(start)
-        super().__init__(
-            self._pieces(file, length),
-            200 if part is None else 206,
-            blob_headers(cid, size, part),
-            "application/octet-stream",
-        )
-        self._stack, self._pace = stack, pace
+        length, status = int(headers["content-length"]), 206 if "content-range" in headers else 200
+        super().__init__(self._pieces(file, length), status, headers, "application/octet-stream")
+        self._stack, self._pace, self._piece_bytes = stack, pace, piece_bytes
         self._limit = trio.move_on_after(BLOB_GRACE_S + length / BLOB_BYTES_PER_S_MIN)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -268,7 +286,10 @@ class _Sending(StreamingResponse):
             await super().__call__(scope, receive, send)
 
     async def _pieces(self, file: BinaryIO, length: int) -> AsyncIterator[bytes]:
-        while piece := await trio.to_thread.run_sync(file.read, min(length, BLOB_PIECE_BYTES)):
+        while length:
+            piece = await trio.to_thread.run_sync(file.read, min(length, self._piece_bytes))
+            if not piece:
+                return
             length -= len(piece)
             if self._pace:
                 await self._pace(self._limit)

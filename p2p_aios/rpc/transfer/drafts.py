@@ -2,7 +2,7 @@
 
 import hashlib
 import secrets
-from collections.abc import AsyncIterable, AsyncIterator, Callable
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Draft:
-    """A whole blob in a file, flushed to disk."""
+    """A whole blob in a file. It is flushed to disk, unless `is_synced` was off."""
 
     path: Path
     cid: Cid
@@ -33,7 +33,12 @@ class Draft:
 
 @asynccontextmanager
 async def open_draft(
-    folder: Path, pieces: AsyncIterable[bytes], bytes_max: int, expected: Cid | None = None
+    folder: Path,
+    pieces: AsyncIterable[bytes],
+    bytes_max: int,
+    expected: Cid | None = None,
+    *,
+    is_synced: bool = True,
 ) -> AsyncIterator[Draft]:
     """Write all `pieces` to a new file in `folder`. Afterwards it is removed if it is still there.
 
@@ -42,21 +47,20 @@ async def open_draft(
     """
     path = folder / secrets.token_hex(16)
     try:
-        hasher = hashlib.sha256() if expected is None else hasher_of(expected)
-        writing = _Writing(await _on_disk(path.open, "xb"), hasher)
+        writing = _Writing(path, hashlib.sha256() if expected is None else hasher_of(expected))
         try:
-            gathered = bytearray()
+            size, gathered = 0, list[bytes]()
             async for piece in pieces:
-                gathered += piece
-                if writing.size + len(gathered) > bytes_max:
+                size += len(piece)
+                if size > bytes_max:
                     raise Invalid("body_too_large", f"at most {bytes_max} bytes are accepted here")
-                if len(gathered) >= WRITE_BYTES:
-                    await _on_disk(writing.add, bytes(gathered))
-                    gathered.clear()
-            await _on_disk(writing.finish, bytes(gathered))
+                if size - writing.size > WRITE_BYTES + len(piece):
+                    await _on_disk(writing.add, gathered)
+                    gathered = []
+                gathered.append(piece)
+            digest = await _on_disk(writing.finish, gathered, is_synced)
         finally:
-            writing.file.close()
-        digest = await trio.to_thread.run_sync(hasher.digest)
+            writing.close()
         if expected is not None and digest != digest_of(expected):
             raise Invalid("blob_mismatch", f"the bytes do not match the CID {format_cid(expected)}")
         yield Draft(path, expected or cid_of_digest(digest), writing.size)
@@ -66,19 +70,34 @@ async def open_draft(
 
 
 class _Writing:
-    def __init__(self, file: BinaryIO, hasher: Hasher) -> None:
-        self.file = file
+    """Each hand-over to a thread costs time, so a small draft needs only `finish`."""
+
+    def __init__(self, path: Path, hasher: Hasher) -> None:
+        self._path = path
+        self._file: BinaryIO | None = None
         self._hasher = hasher
         self.size = 0
 
-    def add(self, data: bytes) -> None:
-        self._hasher.update(data)
-        self.file.write(data)
-        self.size += len(data)
+    def add(self, pieces: Sequence[bytes]) -> BinaryIO:
+        if self._file is None:
+            self._file = self._path.open("xb")
+        for piece in pieces:
+            self._hasher.update(piece)
+            self._file.write(piece)
+            self.size += len(piece)
+        return self._file
 
-    def finish(self, data: bytes) -> None:
-        self.add(data)
-        flush(self.file)
+    def finish(self, pieces: Sequence[bytes], is_synced: bool) -> bytes:
+        """Returns the digest."""
+        with self.add(pieces) as file:
+            if is_synced:
+                flush(file)
+        return self._hasher.digest()
+
+    def close(self) -> None:
+        if self._file is not None:
+            with suppress(OSError):  # Only a failed draft is still open.
+                self._file.close()
 
 
 async def _on_disk(work: Callable[..., T], *arguments: object) -> T:
