@@ -350,7 +350,8 @@ def _family(family: type[Tagged], dialect: Dialect) -> Converter:
     def to_plain(value: Any) -> list[Any]:
         if type(value) is Opaque:
             return [value.tag, value.data]
-        return [value.TAG, encode(value)]
+        is_later = value.LATER_TAG is not None and version_of(value) > value.SINCE
+        return [value.LATER_TAG if is_later else value.TAG, encode(value)]
 
     def from_plain(value: Any) -> Any:
         tag, data = value if type(value) is list and len(value) == 2 else (None, None)

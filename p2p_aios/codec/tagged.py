@@ -38,13 +38,20 @@ class Tagged:
     """Identifies a member in its family. It is never used again for another member."""
     SINCE: ClassVar[int] = 1
     """The schema version that added the member (`codec.versions`)."""
+    LATER_TAG: ClassVar[int | None] = None
+    """If given, the tag of each value that needs a later schema version than `SINCE`. An older
+    program passes over an unknown tag, but cannot read new fields under a known one."""
 
-    def __init_subclass__(cls, tag: int | None = None, since: int | None = None) -> None:
+    def __init_subclass__(
+        cls, tag: int | None = None, since: int | None = None, later_tag: int | None = None
+    ) -> None:
         # `dataclass(slots=True)` creates the class a second time, without the arguments.
         if tag is not None:
             cls.TAG = tag
         if since is not None:
             cls.SINCE = since
+        if later_tag is not None:
+            cls.LATER_TAG = later_tag
 
 
 @aliases.released_as("Sealed")
@@ -63,14 +70,17 @@ class Vocabulary:
     def __init__(self, members: Iterable[type[Tagged]]) -> None:
         """Two members of the same family must have different tags and names."""
         self._by_tag: dict[tuple[type[Tagged], int], type[Tagged]] = {}
+        self._by_name: dict[tuple[type[Tagged], str], type[Tagged]] = {}
         for member in members:
-            key = family_of(member), member.TAG
-            invariant(key not in self._by_tag, f"{key[0].__name__} has tag {key[1]} twice")
-            self._by_tag[key] = member
-        self._by_name = {
-            (family, member.__name__): member for (family, _), member in self._by_tag.items()
-        }
-        invariant(len(self._by_name) == len(self._by_tag), "two members have the same name")
+            family = family_of(member)
+            for tag in tags_of(member):
+                invariant(
+                    (family, tag) not in self._by_tag, f"{family.__name__} has tag {tag} twice"
+                )
+                self._by_tag[family, tag] = member
+            is_new = (family, member.__name__) not in self._by_name
+            invariant(is_new, "two members have the same name")
+            self._by_name[family, member.__name__] = member
 
     def find(self, family: type[Tagged], tag: int) -> type[Tagged] | None:
         return self._by_tag.get((family, tag))
@@ -80,8 +90,12 @@ class Vocabulary:
 
     def members(self, family: type[Tagged]) -> tuple[type[Tagged], ...]:
         """All members of a family, in ascending order of tags."""
-        tags = sorted(tag for owner, tag in self._by_tag if owner is family)
-        return tuple(self._by_tag[family, tag] for tag in tags)
+        members = (member for (owner, _), member in self._by_name.items() if owner is family)
+        return tuple(sorted(members, key=lambda member: member.TAG))
+
+
+def tags_of(member: type[Tagged]) -> tuple[int, ...]:
+    return (member.TAG,) if member.LATER_TAG is None else (member.TAG, member.LATER_TAG)
 
 
 def is_family(kind: object) -> bool:

@@ -16,6 +16,8 @@
 
     class CancelTask(Action, tag=44, since=2): ...  # a member of a family
 
+    class AnswerStep(Action, tag=173, later_tag=184): ...   # a tag for a member's first additions
+
 Added fields at the end of a record are not encoded while they have their defaults. So a value that
 uses no addition keeps its bytes and its hash. `version_of` tells which version a value needs: the
 ledger refuses an action that is newer than its chapter, and the RPC shapes answers for the version

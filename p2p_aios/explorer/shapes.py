@@ -14,6 +14,8 @@ A named type is one of these:
                                             added later is [name, shape, default in JSON]
     {"words": {number: word}}               an enumeration
     {"members": {tag: name}}                an open family: [tag, encoding of the member]
+
+A member with a `LATER_TAG` also has "later": [this tag, {field: its former limit}].
 """
 
 import types
@@ -22,8 +24,8 @@ from dataclasses import is_dataclass
 from typing import Annotated, Any, Final, NewType, Union, cast, get_args, get_origin
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.limits import Range, Variants
-from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
+from p2p_aios.codec.limits import Range, Variants, Widened
+from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family, tags_of
 from p2p_aios.codec.versions import RecordField, record_fields
 from p2p_aios.ledger.governance.parameters import GOVERNED
 from p2p_aios.ledger.rulebook import Rulebook
@@ -108,9 +110,13 @@ class Shapes:
     def _define(self, kind: Any) -> dict[str, Any]:
         if is_family(kind):
             members = self._vocabulary.members(kind)
-            return {"members": {str(member.TAG): self.of(member) for member in members}}
+            return {"members": {str(tag): self.of(it) for it in members for tag in tags_of(it)}}
         if is_dataclass(kind):
-            return {"fields": [self._field(field) for field in record_fields(cast(type, kind))]}
+            described = record_fields(cast(type, kind))
+            record: dict[str, Any] = {"fields": [self._field(field) for field in described]}
+            if later_tag := getattr(kind, "LATER_TAG", None):
+                record["later"] = [later_tag, _former_limits(described)]
+            return record
         return {"words": {str(int(member)): member.name.lower() for member in kind}}
 
     def _field(self, field: RecordField) -> list[Any]:
@@ -119,3 +125,12 @@ class Shapes:
 
     def _union(self, variants: Variants) -> dict[str, Any]:
         return {"variants": {str(tag): self.of(kind) for tag, kind in variants.by_tag.items()}}
+
+
+def _former_limits(described: tuple[RecordField, ...]) -> dict[str, int]:
+    return {
+        field.name: mark.former_most
+        for field in described
+        for mark in get_args(field.annotation)
+        if isinstance(mark, Widened)
+    }

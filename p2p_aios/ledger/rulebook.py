@@ -12,7 +12,7 @@ from functools import lru_cache
 from typing import Any, Final, TypeVar
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.tagged import Vocabulary
+from p2p_aios.codec.tagged import Vocabulary, tags_of
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.errors import Invalid, Outdated, invariant
 from p2p_aios.ledger.activation.records import ACTIVE, ActiveChapters
@@ -124,7 +124,8 @@ class Rulebook:
             action: max(rule.priority for rule in rules.values())
             for action, rules in self._versions.items()
         }
-        self.urgent_tags = {action.TAG for action, times in self._priorities.items() if times > 1}
+        urgent = (action for action, times in self._priorities.items() if times > 1)
+        self.urgent_tags = {tag for action in urgent for tag in tags_of(action)}
         """Of the actions that have a `priority`."""
         events = {event for chapter in self.chapters for event in chapter.events}
         self.vocabulary = Vocabulary((*self._versions, *events))

@@ -77,7 +77,7 @@ class RoundTerms:
 
 
 @dataclass(frozen=True, slots=True)
-class OfferStudies(Action, tag=170, since=3):
+class OfferStudies(Action, tag=170, since=3, later_tag=182):
     """A site says which studies may name it. Without kinds, it takes no further ones."""
 
     kinds: Annotated[tuple[StudyKind, ...], Size(0, OFFERED_KINDS_MAX), Widened(6, FIRST_KINDS_MAX)]
@@ -93,7 +93,7 @@ class OfferStudies(Action, tag=170, since=3):
 
 
 @dataclass(frozen=True, slots=True)
-class SubmitStudy(Action, tag=171, since=3):
+class SubmitStudy(Action, tag=171, since=3, later_tag=183):
     """Ask the sites for one result. All of this is public."""
 
     sites: Annotated[tuple[StudySite, ...], Size(2, SITES_MAX)]
@@ -152,7 +152,7 @@ class StepRole(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerStep(Action, tag=173, since=3):
+class AnswerStep(Action, tag=173, since=3, later_tag=184):
     """A site's message of a step."""
 
     study: StudyId
@@ -190,7 +190,7 @@ class LeaveNote(Action, tag=181, since=6):
 
 
 @dataclass(frozen=True, slots=True)
-class SignResult(Action, tag=174, since=3):
+class SignResult(Action, tag=174, since=3, later_tag=185):
     """In place of a further step. If two sites differ, the study stops."""
 
     study: StudyId
@@ -273,7 +273,7 @@ class SiteResponded(Event, tag=171, since=3):
 
 
 @dataclass(frozen=True, slots=True)
-class StudyStepOpened(Event, tag=172, since=3):
+class StudyStepOpened(Event, tag=172, since=3, later_tag=174):
     """All sites have joined, or the step before has closed. A note repeats the event."""
 
     study: StudyId

@@ -141,6 +141,26 @@ def test_a_higher_limit_needs_its_version_and_is_hidden_from_older_readers() -> 
     assert told == [shelf(9, red * 2), shelf(10, red * 2), full, full]
 
 
+def test_an_older_program_passes_over_a_value_with_a_later_tag() -> None:
+    @dataclass(frozen=True, slots=True)
+    class Retagged(Letter, tag=1, later_tag=7):
+        pages: int
+        colours: Annotated[tuple[Colour, ...], Size(0, 4)]
+        postage: Annotated[int, Since(2)] = 5
+
+    older, newer = Vocabulary((Released,)), Vocabulary((Retagged,))
+    assert newer.members(Letter) == (Retagged,)
+    assert schema.encode(Box(Retagged(1, ()))) == schema.encode(Box(Released(1, ())))
+    box = Box(Retagged(1, (), 6))
+    data, content = schema.encode(box), schema.encode(box.letter)
+    assert schema.decode(Box, data, vocabulary=newer) == box
+    assert schema.from_json(Box, schema.to_json(box), newer) == box
+    assert schema.from_json(Box, schema.to_json(box, version=1), older) == Box(Opaque(7, content))
+    for wrong in (Opaque(1, content), Opaque(7, schema.encode(Retagged(1, ())))):
+        with pytest.raises(Invalid, match="cbor_not_canonical"):
+            schema.decode(Box, schema.encode(Box(wrong)), vocabulary=newer)
+
+
 def test_an_added_member_of_a_union_needs_its_version() -> None:
     either = Annotated[Stamp | Box, Variants({1: Stamp, 2: Box}, since={2: 4})]
     parcel = make_dataclass("Parcel", [("content", tuple[int, either])], frozen=True)

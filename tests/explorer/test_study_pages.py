@@ -16,7 +16,8 @@ from tests.explorer.test_dao_pages import see
 from tests.explorer.test_explorer_access import AXE_SCRIPT, check_access
 from tests.explorer.test_fairness_pages import READ
 from tests.explorer.visiting import needs_chromium, visit
-from tests.ledger.studies.sites import answer, join, publishing, sign, stop, submit
+from tests.ledger.studies.sites import OFFER, answer, join, publishing, sign, stop, submit
+from tests.ledger.studies.test_rounds import MANY_KINDS
 from tests.rpc.world import ALICE, BOB, GENESIS, VALIDATOR, WORKER
 from tests.studies.test_quorum_proofs import conduct_with_quorum
 
@@ -131,6 +132,11 @@ async def test_an_absent_site_is_not_shown_as_a_signer_and_is_awaited_once_it_is
             await check(id, "Answered Absent Awaited")
             (noted,) = await solo.act((BOB, LeaveNote(id, 1, NotePurpose.RETURNED)))
             await check(id, "Answered Awaited Awaited")
+            # These have each action and event with a later tag.
+            await solo.act((BOB, replace(OFFER, kinds=MANY_KINDS)))
+            tip = (await solo.status()).height
+            blocks = [("block.get", {"height": n}) for n in range(tip - 10, tip + 1)]
+            assert await verdicts(browser, READ, blocks) == [{"value": "proven"}] * len(blocks)
             await visit(browser, f"transaction/{noted.hex()}")
             await see(browser, "Leave note")
             assert browser.complaints == []

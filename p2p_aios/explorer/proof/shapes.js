@@ -78,7 +78,17 @@ export class Shapes {
     }
     if (words) return Number(findKey(words, json));
     if (json.type === "Sealed") return this.#toPlain("Sealed", json);
-    return [Number(findKey(members, json.type)), encode(this.#toPlain(json.type, json))];
+    // The keys ascend, so this is the member's first tag.
+    const tag = Number(findKey(members, json.type));
+    const plain = this.#toPlain(json.type, json);
+    return [this.#findLaterTag(json, plain) ?? tag, encode(plain)];
+  }
+
+  /** Only for a member that has such a tag, and uses an added field or exceeds a former limit. */
+  #findLaterTag(json, plain) {
+    const { fields, later: [tag, limits] = [null, {}] } = this.types[json.type];
+    const isBeyond = Object.entries(limits).some(([field, most]) => (json[field].length ?? json[field]) > most);
+    return isBeyond || fields.slice(0, plain.length).some(isAdded) ? tag : null;
   }
 
   /** Added fields at the end of a record are not encoded while they have their defaults. */

@@ -343,9 +343,13 @@ def test_an_older_client_gets_only_values_within_its_limits() -> None:
     for family, value in (
         (Event, studies.StudyStepOpened(world.id, (), 257)),
         (Action, answer(world.id, 257, A)),
+        (Action, sign(world.chain_id, view.record, A)),
+        (Action, request(rounds=ALL_SITES)),
         (Action, replace(OFFER, kinds=MANY_KINDS)),
     ):
-        assert schema.to_json(value, family, version=5)["type"] == Opaque.__name__
+        told = schema.to_json(value, family, version=5)
+        assert (told["type"], told["tag"]) == (Opaque.__name__, value.LATER_TAG)
+    assert studies.AnswerStep.LATER_TAG in RULEBOOK.urgent_tags
 
 
 def draw_action(draw: random.Random, world: Rounds, site: KeyPair, roles: list[StepRole]) -> Action:

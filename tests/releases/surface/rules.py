@@ -71,6 +71,8 @@ def describe_chapters(chapters, shapes: Shapes) -> dict[str, Section]:
             entry = Entry(shapes.name(member), since=versions.of_tagged(member))
             section[f"{family.lower()} {member.TAG}"] = entry
             sections.setdefault(f"family {family}", {})[str(member.TAG)] = entry
+            if later_tag := getattr(member, "LATER_TAG", None):
+                sections[f"family {family}"][str(later_tag)] = Entry(f"later {entry.form}")
         sections[f"chapter {chapter.name} {chapter.version}"] = section
     return sections
 
