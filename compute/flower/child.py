@@ -3,10 +3,10 @@
 import json
 import os
 import re
+import selectors
 import signal
 import subprocess
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -87,52 +87,99 @@ class InstalledApp:
         output: Path,
         check: Callable[[], None] = lambda: None,
     ) -> HostReply:
-        """given: has the arrays and the state. output: gets what the app prints. check: stops the
-        app and its descendants by raising.
+        """For versions 1 and 2 of the algorithm, whose arrays pass through this process.
+
+        given: has the arrays and the state. Raises as `ask`.
+        """
+        with TemporaryDirectory(prefix="app-", dir=scratch) as name:
+            folder = Path(name).absolute()
+            (folder / "arrays").write_bytes(given.arrays)
+            (folder / "state").write_bytes(given.state)
+            fields = self._ask_in(folder, order, output, check)
+            arrays, state = ((folder / name).read_bytes() for name in ("arrays", "state"))
+        return HostReply(given.number, fields, arrays, state)
+
+    def take_turn(
+        self,
+        order: Mapping[str, Any],
+        weights: Path,
+        own: Path | None,
+        folder: Path,
+        output: Path,
+        check: Callable[[], None] = lambda: None,
+    ) -> bytes:
+        """Let the ClientApp work on an array file. Returns and raises as `ask`.
+
+        own: its pickled `context.state`. folder: gets the two files that the order names in
+        `writes`, the trained arrays and the new state.
+        """
+        files = {
+            "weights": str(weights.absolute()),
+            "own": own and str(own.absolute()),
+            "writes": [str(folder.absolute() / name) for name in order["writes"]],
+        }
+        return self.ask({**order, **files}, folder, output, check)
+
+    def ask(
+        self,
+        order: Mapping[str, Any],
+        scratch: Path,
+        output: Path,
+        check: Callable[[], None] = lambda: None,
+    ) -> bytes:
+        """Give `host` an order. Returns its reply, a JSON object.
+
+        output: gets what the app prints. check: stops the app and its descendants by raising.
 
         Raises Invalid(`flower_app_failed`), whose message has only the kind of error, and whose
         detail `whole` has all of it; Unavailable(`flower_app_stopped`); OSError; the refusals of
         `host`; and as `read` and `AppProject.run_config`.
         """
+        with TemporaryDirectory(prefix="app-", dir=scratch) as name:
+            return self._ask_in(Path(name).absolute(), order, output, check)
+
+    def _ask_in(
+        self, folder: Path, order: Mapping[str, Any], output: Path, check: Callable[[], None]
+    ) -> bytes:
         project = self.read()
         order = {**order, **project.components, "node_config": self.node_config}
         order["run_config"] = project.run_config(order["run_config"])
-        with TemporaryDirectory(prefix="app-", dir=scratch) as name:
-            folder = Path(name).absolute()
-            project.copy_to(folder / "code")
-            (folder / "order").write_text(json.dumps(order))
-            (folder / "arrays").write_bytes(given.arrays)
-            (folder / "state").write_bytes(given.state)
-            if (status := self._run(folder, output, check)) is not None:
-                raise _explain_exit(status, output)
-            parts = [(folder / name).read_bytes() for name in ("reply", "arrays", "state")]
-        said = json.loads(parts[0].replace(os.fsencode(folder / "code"), b"."))
+        project.copy_to(folder / "code")
+        (folder / "order").write_text(json.dumps(order))
+        if (status := self._run(folder, output, check)) is not None:
+            raise _explain_exit(status, output)
+        fields = (folder / "reply").read_bytes()
+        said = json.loads(fields.replace(os.fsencode(folder / "code"), b"."))
         if "error" in said:
             raise _failed(f"in {said['doing']}, with {said['error'][:64]}", said["details"])
         if "refusal" in said:
             raise Invalid(said["refusal"], said["why"])
-        return HostReply(given.number, *parts)
+        return fields
 
     def _run(self, folder: Path, output: Path, check: Callable[[], None]) -> int | None:
         """The exit status, if there is no reply."""
         script = self.python, "-I", "-u", host.__file__, folder
-        with open(output, "ab", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
-            # The watch ends all descendants when its input closes: also if this process is killed.
-            watch = subprocess.Popen(
-                [*PYTHON, _WATCH, "", "--", *map(str, script)],
-                stdin=subprocess.PIPE,
-                stdout=file,
-                stderr=file,
-                cwd=self.folder,
-                env=self._environment(),
-                start_new_session=True,
-            )
-        with watch, suppress(subprocess.TimeoutExpired):
-            while watch.poll() is None and not (folder / "reply").exists():
+        # Only the watch holds this pipe open, so its end is noticed without polling.
+        reader, writer = os.pipe()
+        with open(reader, "rb") as ended, selectors.DefaultSelector() as waiting:
+            waiting.register(ended, selectors.EVENT_READ)
+            with open(writer, "wb"), open(output, "ab", opener=_open_private) as file:
+                # The watch ends all descendants when its input closes: also if we are killed.
+                watch = subprocess.Popen(
+                    [*PYTHON, _WATCH, "", "--", *map(str, script)],
+                    stdin=subprocess.PIPE,
+                    stdout=file,
+                    stderr=file,
+                    cwd=self.folder,
+                    env=self._environment(),
+                    start_new_session=True,
+                    pass_fds=(writer,),
+                )
+            with watch:
                 check()
-                with suppress(subprocess.TimeoutExpired):
-                    watch.wait(CHECK_S)
-            watch.wait(EXIT_S_MAX)
+                while not waiting.select(CHECK_S) and not (folder / "reply").exists():
+                    check()
+                waiting.select(EXIT_S_MAX)
         return None if (folder / "reply").exists() else watch.returncode
 
     def _environment(self) -> dict[str, str]:
@@ -144,6 +191,10 @@ class InstalledApp:
         threads = dict.fromkeys(ONE_THREAD, str(self.threads or len(os.sched_getaffinity(0))))
         path = os.pathsep.join([str(self.python.parent), kept.get("PATH", os.defpath)])
         return kept | threads | QUIET | {"PATH": path}
+
+
+def _open_private(path: str, flags: int) -> int:
+    return os.open(path, flags, 0o600)
 
 
 def _explain_exit(status: int, output: Path) -> Exception:

@@ -1,11 +1,16 @@
 """The joint step, from the mean of the sites' weights to the next weights.
 
-Each works value by value, with single operations that IEEE 754 fixes, so all sites get the same bits.
+Each works value by value, with single operations that IEEE 754 fixes: all sites get the same bits.
 """
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from fractions import Fraction
+from functools import lru_cache
 from typing import Protocol
+
+import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.flower.array_files import ArrayForm
@@ -48,6 +53,74 @@ class JointMomentum:
         return old + self.rate * taken, (velocity,)
 
 
+@dataclass(frozen=True, slots=True)
+class JointAdam:
+    """FedAdam of Reddi et al. (https://arxiv.org/abs/2003.00295), with the names of Flower.
+
+    Deviation, as in Flower: the rate corrects the moments' bias, as of one round later.
+    """
+
+    eta: float
+    beta_1: float
+    beta_2: float
+    tau: float
+
+    @property
+    def moments(self) -> int:
+        return 2
+
+    def step(
+        self, number: int, old: Float64s, mean: Float64s, moments: Sequence[Float64s]
+    ) -> tuple[Float64s, Sequence[Float64s]]:
+        change = mean - old
+        first = self.beta_1 * moments[0] + (1 - self.beta_1) * change
+        second = self.beta_2 * moments[1] + (1 - self.beta_2) * (change * change)
+        rate = self.eta * math.sqrt(1 - _raise_exactly(self.beta_2, number + 1))
+        rate /= 1 - _raise_exactly(self.beta_1, number + 1)
+        return old + rate * first / (np.sqrt(second) + self.tau), (first, second)
+
+
+@dataclass(frozen=True, slots=True)
+class JointYogi:
+    """FedYogi of the same paper."""
+
+    eta: float
+    beta_1: float
+    beta_2: float
+    tau: float
+
+    @property
+    def moments(self) -> int:
+        return 2
+
+    def step(
+        self, _number: int, old: Float64s, mean: Float64s, moments: Sequence[Float64s]
+    ) -> tuple[Float64s, Sequence[Float64s]]:
+        change = mean - old
+        first, square = self.beta_1 * moments[0] + (1 - self.beta_1) * change, change * change
+        second = moments[1] - (1 - self.beta_2) * square * np.sign(moments[1] - square)
+        return old + self.eta * first / (np.sqrt(second) + self.tau), (first, second)
+
+
+@dataclass(frozen=True, slots=True)
+class JointAdagrad:
+    """FedAdagrad of the same paper. As in Flower, it has no momentum."""
+
+    eta: float
+    tau: float
+
+    @property
+    def moments(self) -> int:
+        return 1
+
+    def step(
+        self, _number: int, old: Float64s, mean: Float64s, moments: Sequence[Float64s]
+    ) -> tuple[Float64s, Sequence[Float64s]]:
+        change = mean - old
+        second = moments[0] + change * change
+        return old + self.eta * change / (np.sqrt(second) + self.tau), (second,)
+
+
 def find_measured(forms: Mapping[str, ArrayForm]) -> set[str]:
     """Name the arrays that get the plain mean: a momentum could make a variance negative.
 
@@ -66,3 +139,9 @@ def find_measured(forms: Mapping[str, ArrayForm]) -> set[str]:
         if is_list and len(shapes) == 1 and len(shapes.pop()) == 1:
             measured.update(before)
     return measured
+
+
+@lru_cache(maxsize=2)
+def _raise_exactly(base: float, exponent: int) -> float:
+    """The last bit of `pow` differs between machines."""
+    return float(Fraction(base) ** exponent)

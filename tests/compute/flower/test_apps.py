@@ -7,44 +7,26 @@ import numpy as np
 import pytest
 import safetensors.numpy
 
-from compute.flower.child import HostReply
-from compute.studies.kinds.flower import algorithm_v1
-from compute.studies.kinds.flower.algorithm import ALGORITHM
-from compute.studies.kinds.flower.calls import CallApp
-from compute.studies.kinds.flower.report import WEIGHTS_FILE, present
-from compute.studies.kinds.flower.strategy import SurveyReplies
-from compute.studies.rows import SiteRows
+from compute.flower.array_files import ArrayFile, write_arrays
+from compute.studies.kinds.flower import algorithm_v1, algorithm_v2
+from compute.studies.kinds.flower.algorithm_v3 import ALGORITHM
+from compute.studies.kinds.flower.plan import evaluate_result
 from p2p_aios.errors import Invalid
 from tests.compute.flower.apps import MESSAGES, NUMPY, install, needs_flower, write_app
-from tests.studies.local import OPEN, HeldChunks, begin
+from tests.compute.flower.studies import RULES, conduct, run, site_of
+from tests.studies.local import begin
 
 pytestmark = needs_flower
-RULES = replace(OPEN, allows_averaging=True)
-START = {"weight": np.zeros((1, 2), "f4"), "batches": np.array(0)}
+V1, V2 = algorithm_v1.ALGORITHM, algorithm_v2.ALGORITHM
+both_versions = pytest.mark.parametrize("algorithm", [V2, ALGORITHM], ids=["v2", "v3"])
+WITH_EVALUATE_FN = MESSAGES.replace(
+    "train_config=config)",
+    "train_config=config,\n        evaluate_fn=lambda number, arrays: MetricRecord("
+    "{'round': number, 'first': float(arrays['weight'].numpy()[0, 0])}))",
+)
 
 
-def site_of(app, attachment=b""):
-    kept = {0: HostReply(0, b"", b"", b"")}
-
-    def call(number, order, arrays):
-        if number not in kept:
-            given = replace(kept[number - 1], arrays=arrays)
-            kept[number] = app.call({**order, "run": 1}, given, app.folder, app.folder / "output")
-        return kept[number].fields, kept[number].arrays
-
-    return SiteRows(HeldChunks([]), {}, 0, 0, attachment=attachment, app=call)
-
-
-def run(folder, rules=RULES, algorithm=ALGORITHM, **options):
-    settings, attachment = algorithm.make(install(folder), **options)
-    course = begin(algorithm, settings, 2, rules)
-    list(course.run_locally([site_of(install(folder, site), attachment) for site in range(2)]))
-    weights = safetensors.numpy.load(present(settings, course.result).files[WEIGHTS_FILE])
-    metrics = {tuple(row[:3]): row[3] for row in course.result.tables["metrics"].rows}
-    return weights, metrics, course.result
-
-
-@pytest.mark.parametrize("algorithm", [algorithm_v1.ALGORITHM, ALGORITHM], ids=["v1", "v2"])
+@pytest.mark.parametrize("algorithm", [V1, V2, ALGORITHM], ids=["v1", "v2", "v3"])
 def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path, algorithm):
     code = MESSAGES.replace("FedAvg(", "FedAvgM(server_momentum=0.5, ")
     weights, metrics, result = run(
@@ -56,11 +38,16 @@ def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path, alg
     assert [metrics[number, "evaluate", "seen"] for number in (1, 2)] == [1005, 1012.5]
     assert [metrics[2, "train", name] for name in ("calls", "round", "pair[0]")] == [2, 2, 2 / 3]
     assert result.facts["rows"] == 30
-    assert ["fraction_evaluate has no effect" in text for text in result.warnings] == [True]
+    ignored, *others = result.warnings
+    assert "fraction_evaluate has no effect" in ignored
+    assert ["'batches' got the plain mean" in it for it in others] == [True] * (
+        algorithm is ALGORITHM
+    )
 
 
-def test_a_numpy_client_gets_the_config_of_each_round_and_its_arrays_in_order(tmp_path):
-    weights, metrics, _ = run(write_app(tmp_path, NUMPY))
+@both_versions
+def test_a_numpy_client_gets_the_config_of_each_round_and_its_arrays_in_order(tmp_path, algorithm):
+    weights, metrics, _ = run(write_app(tmp_path, NUMPY), algorithm)
     assert {name: it[0] for name, it in weights.items()} == {str(n): n + 2 for n in range(11)}
     assert {key[1:]: it for key, it in metrics.items()} == {
         ("train", "mu"): 0.25,
@@ -68,10 +55,10 @@ def test_a_numpy_client_gets_the_config_of_each_round_and_its_arrays_in_order(tm
     }
 
 
-def test_too_few_examples_end_the_study_before_weights_leave(tmp_path):
+def test_too_few_examples_end_version_2_before_weights_leave(tmp_path):
     app = install(write_app(tmp_path))
-    settings, attachment = ALGORITHM.make(app)
-    course, asked = begin(ALGORITHM, settings, 2, replace(RULES, cohort_min=21)), []
+    settings, attachment = V2.make(app)
+    course, asked = begin(V2, settings, 2, replace(RULES, cohort_min=21)), []
     with pytest.raises(Invalid, match="cohort_too_small"):
         asked.extend(course.run_locally([site_of(app, attachment)] * 2))
     assert [type(question).__name__ for question, _ in asked] == ["SpellStart"]
@@ -80,7 +67,7 @@ def test_too_few_examples_end_the_study_before_weights_leave(tmp_path):
 @pytest.mark.parametrize(
     ("code", "named"),
     [
-        ("class Mine(strategy.FedAvg): pass\nchoose = lambda _: Mine()", "own strategy Mine"),
+        ("class Mine(strategy.FedMedian): pass\nchoose = lambda _: Mine()", "own strategy Mine"),
         (
             "choose = lambda it: [Message(RecordDict(), 2, 'train'), it.push_messages]",
             "own loop",
@@ -103,29 +90,106 @@ def test_too_few_examples_end_the_study_before_weights_leave(tmp_path):
         ),
     ],
 )
-def test_what_needs_a_server_is_refused_by_name(tmp_path, code, named):
+@both_versions
+def test_what_needs_a_server_is_refused_by_name(tmp_path, algorithm, code, named):
     with pytest.raises(Invalid, match=f"flower_unsupported: .*{named}"):
-        ALGORITHM.make(install(write_app(tmp_path, MESSAGES + code)))
+        algorithm.make(install(write_app(tmp_path, MESSAGES + code)))
 
 
-def test_a_second_phase_is_named_and_no_later_code_runs(tmp_path):
+@pytest.mark.parametrize(
+    ("code", "options", "named"),
+    [
+        ("class Mine(strategy.FedAvg): pass\nchoose = lambda _: Mine()", {}, "own strategy Mine"),
+        ("choose = lambda _: strategy.FedAdam()", {}, "the strategy FedAdam"),
+        ("choose = lambda _: strategy.FedAvgM(server_learning_rate=2)", {}, "other than 1"),
+        ("", {"rounds": 121}, "1 to 120 rounds"),
+        ("", {"start_from": "earlier"}, "--start-from"),
+        ("Array = lambda _, usual=Array: usual(np.zeros(6_000_001))", {}, "12,000,002 in 91"),
+    ],
+)
+def test_version_2_refuses_what_only_version_3_can_do(tmp_path, code, options, named):
+    with pytest.raises(
+        Invalid, match=f"flower_unsupported: with a site of release 0.14.0.*{named}"
+    ):
+        V2.make(install(write_app(tmp_path, MESSAGES + code)), **options)
+
+
+@pytest.mark.parametrize(
+    ("code", "options", "named"),
+    [
+        ("", {"rounds": 2001}, "1 to 2,000 rounds, not 2,001"),
+        ("choose = lambda _: strategy.FedAdam(tau=0)", {}, "tau of FedAdam must be above 0"),
+        ("choose = lambda _: strategy.FedYogi(beta_2=1)", {}, "beta_2 of FedYogi .* below 1"),
+    ],
+)
+def test_version_3_refuses_what_is_out_of_range(tmp_path, code, options, named):
+    with pytest.raises(Invalid, match=f"flower_unsupported: .*{named}"):
+        ALGORITHM.make(install(write_app(tmp_path, MESSAGES + code)), **options)
+
+
+def test_configs_of_many_rounds_fit_unless_they_always_change(tmp_path):
+    counting = NUMPY.replace('{"lr":', '{"round": number, "lr":')
+    settings, _ = ALGORITHM.make(install(write_app(tmp_path, counting)), rounds=2000)
+    assert len(settings.messages) < 200
+    write_app(tmp_path, NUMPY.replace("min(number, 2)", "number"))
+    with pytest.raises(Invalid, match=r"configs of 2,000 rounds need .* for 'lr'"):
+        ALGORITHM.make(install(tmp_path), rounds=2000)
+
+
+@both_versions
+def test_a_second_phase_is_named_and_no_later_code_runs(tmp_path, algorithm):
     later = "    Path('saved').touch()\n    choose(grid).start(grid, start, 3)\n"
-    *_, result = run(write_app(tmp_path, MESSAGES + later), rounds=1)
+    *_, result = run(write_app(tmp_path, MESSAGES + later), algorithm, rounds=1)
     assert "only the first phase" in result.warnings[0]
     assert f"app.py, line {len(MESSAGES.splitlines())}," in result.warnings[0]
     assert not (tmp_path / "saved").exists()
     with pytest.raises(Invalid, match=r"flower_unsupported: .*second phase"):
-        algorithm_v1.ALGORITHM.make(install(tmp_path))
+        V1.make(install(tmp_path))
 
 
-@pytest.fixture(scope="module")
-def train_once(tmp_path_factory):
-    app = install(write_app(tmp_path_factory.mktemp("app")))
+def test_a_study_goes_on_from_earlier_weights(tmp_path):
+    earlier = {"batches": np.array(3.5), "weight": np.array([[1, 2]], "f2")}
+    safetensors.numpy.save_file(earlier, tmp_path / "model.safetensors")
+    app = install(write_app(tmp_path / "app"))
+    for place in (tmp_path, tmp_path / "model.safetensors"):
+        settings, start = ALGORITHM.make(app, start_from=place)
+        arrays = ArrayFile(start.path).load_all()
+        assert [(name, it.dtype, it.tolist()) for name, it in arrays.items()] == [
+            ("weight", "f4", [[1, 2]]),
+            ("batches", "f8", 3.5),
+        ]
+        start.parcel.check(start.path)
+    assert settings.replaced == 2
+
+
+@pytest.mark.parametrize(
+    "evaluating",
+    [
+        WITH_EVALUATE_FN,
+        NUMPY.replace(
+            "proximal_mu=0.25",
+            "proximal_mu=0.25, evaluate_fn=lambda number, arrays, _: "
+            "(0, {'round': number, 'first': arrays[0][0, 0]})",
+        ),
+    ],
+    ids=["messages", "numpy"],
+)
+def test_evaluate_fn_runs_on_the_final_weights(tmp_path, evaluating):
+    app = install(write_app(tmp_path, evaluating))
     settings, _ = ALGORITHM.make(app)
+    write_arrays(tmp_path / "final", {"weight": np.full((1, 2), 4, "f4"), "batches": np.array(0)})
+    metrics = evaluate_result(app, settings, tmp_path / "final", 7, 2)
+    assert (metrics["round"], metrics["first"]) == (7, 4)
 
-    def train(fault, arrays=START):
-        step = CallApp(replace(settings, run_config=json.dumps({"fault": fault})), 1, arrays)
-        return SurveyReplies(step).measure(site_of(app))
+
+@pytest.fixture(scope="module", params=[V2, ALGORITHM], ids=["v2", "v3"])
+def train_once(request, tmp_path_factory):
+    app = install(write_app(tmp_path_factory.mktemp("app")))
+    settings, start = request.param.make(app, rounds=1)
+
+    def train(fault):
+        faulty = replace(settings, run_config=json.dumps({"fault": fault}))
+        return conduct(request.param, faulty, start, [site_of(app), site_of(app)])
 
     return train
 
@@ -150,3 +214,10 @@ def test_a_crash_and_an_unfit_reply_are_named(train_once):
     assert caught.value.details["whole"].endswith("last words")
     with pytest.raises(Invalid, match=r"flower_reply_unfit: .* one MetricRecord"):
         train_once("globals()['MetricRecord'] = ConfigRecord")
+
+
+def test_the_app_cannot_import_aios_through_its_host(train_once):
+    train_once(
+        "assert not [name for name in sys.modules if name.startswith('compute')];"
+        "assert not [it for it in sys.path if Path(it, 'host.py').exists()]"
+    )

@@ -8,16 +8,16 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.flower import host
-from compute.flower.host import pack_arrays, unpack_arrays
+from compute.flower.hosted.records import pack_arrays, unpack_arrays
 from compute.studies.kinds.flower import strategy
-from compute.studies.kinds.flower.algorithm import ALGORITHM
+from compute.studies.kinds.flower.algorithm_v2 import ALGORITHM
 from compute.studies.kinds.flower.settings import FlowerRequest
 from compute.studies.ring import layout_bytes
 from compute.studies.rows import SiteRows
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import PYTHON as OWN_PYTHON
 from tests.compute.flower.apps import PYTHON, needs_flower
+from tests.sources import ROOT
 from tests.studies.local import OPEN, begin, check_tagged
 
 LARGE = 70_000
@@ -148,13 +148,14 @@ def test_a_reply_that_has_no_mean_is_refused_with_its_array(reply, words):
 
 SERVER = """
 import runpy, sys
-host = runpy.run_path(sys.argv[1], run_name="flwr.host")
+sys.path.append(sys.argv[1])
+from compute.flower.hosted.later_code import IdleGrid, find_skipped
 __name__ = "flwr.server"
 class Strategy:
     def start(self, *_):
-        place, uses_grid = host["_find_skipped"]()
+        place, uses_grid = find_skipped()
         sys.exit("phase" if uses_grid else "code" if place else "nothing")
-runpy.run_path("server.py")["main"](host["_IdleGrid"](2), Strategy())
+runpy.run_path("server.py")["main"](IdleGrid(2), Strategy())
 """
 
 
@@ -175,6 +176,6 @@ runpy.run_path("server.py")["main"](host["_IdleGrid"](2), Strategy())
 )
 def test_code_after_the_start_of_the_strategy_is_found(tmp_path, body, skipped):
     (tmp_path / "server.py").write_text(f"def main(grid, fed):\n{body}".replace("\n", "\n  "))
-    command = [*OWN_PYTHON, "-c", SERVER, host.__file__]
+    command = [*OWN_PYTHON, "-c", SERVER, ROOT]
     ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
     assert ended.stderr.strip() == skipped

@@ -1,5 +1,5 @@
-"""A Flower app as a study, built of `compute.flower`.
+"""A Flower app as a study, built of `compute.flower` and `compute.studies.rounds`.
 
-`settings` notes what the ServerApp would send, and `calls` hands that to each site's ClientApp.
-`strategy` takes the place of Flower's FedAvg, with the arithmetic of `means`.
+`plan` notes what the ServerApp would send, and `training` hands that to each site's ClientApp.
+Versions 1 and 2 have `settings` and `calls` for that, and average with `strategy` and `means`.
 """

@@ -9,12 +9,12 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.flower.host import NamedArrays, unpack_arrays
+from compute.flower.hosted.records import NamedArrays, unpack_arrays
 from compute.studies.algorithm import (
     Asking,
 )
 from compute.studies.averaging import JointWeights, LocalUpdate
-from compute.studies.kinds.flower import algorithm
+from compute.studies.kinds.flower import algorithm_v2
 from compute.studies.kinds.flower.calls import CallApp, name_arrays
 from compute.studies.kinds.flower.options import FlowerOptions
 from compute.studies.kinds.flower.settings import FlowerSettings, make_request
@@ -84,11 +84,11 @@ def _unflatten(weights: Float64s, like: NamedArrays) -> NamedArrays:
 
 
 ALGORITHM: Final = replace(
-    algorithm.ALGORITHM,
+    algorithm_v2.ALGORITHM,
     kind=StudyKind("flower", 1),
     settings=FlowerSettings,
     settle=_settle,
-    conduct=lambda settings, study: algorithm.run_rounds(settings, study, FlatArrays),
+    conduct=lambda settings, study: algorithm_v2.run_rounds(settings, study, FlatArrays),
     steps_max=243,
-    discloses=algorithm.disclose_means,
+    discloses=algorithm_v2.disclose_means,
 )

@@ -1,36 +1,16 @@
-"""The questions that bring the start weights to all sites, and call each site's app."""
+"""The question of versions 1 and 2 that calls each site's app."""
 
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Final
 
-from compute.flower.host import NamedArrays, pack_arrays
+from compute.flower.hosted.records import NamedArrays, pack_arrays
 from compute.flower.metrics import METRIC_LAYOUT, measure_metrics
+from compute.studies.kinds.flower.phases import PHASES
 from compute.studies.kinds.flower.settings import FlowerSettings
 from compute.studies.ring import SumLayout
 from compute.studies.rows import SiteRows
-from p2p_aios.errors import Invalid, require
-
-PHASES: Final = ("evaluate", "train")
-
-
-@dataclass(frozen=True, slots=True)
-class SpellStart:
-    """The first site sends the attachment as one integer, so that no bit of it is rounded."""
-
-    TAG = "SpellStart"
-
-    size: int
-
-    @property
-    def layout(self) -> SumLayout:
-        return ((1, 8 * self.size + 8),)
-
-    def measure(self, rows: SiteRows) -> list[int]:
-        if len(rows.attachment) != self.size:
-            raise Invalid("study_malformed", "the attachment is not that of the settings")
-        return [0 if rows.site else int.from_bytes(rows.attachment)]
+from p2p_aios.errors import require
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.flower.host import NamedArrays
+from compute.flower.hosted.records import NamedArrays
 from compute.studies.averaging import BLOCK_VALUES, ERROR_BITS
 from compute.studies.ring import SumLayout
 from compute.studies.training.summing import pack_array, packed_layout, unpack_array

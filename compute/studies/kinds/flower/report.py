@@ -1,21 +1,78 @@
-"""The report of a Flower app: its metrics by round. The weights become a safetensors file."""
+"""The report of a Flower app: its metrics by round, who was absent, and the arrays."""
 
 import base64
+import json
+from collections.abc import Sequence
+from itertools import groupby
 from typing import Any, Final
 
 import safetensors.numpy
 
-from compute.flower.host import unpack_arrays
+from compute.flower.hosted.records import unpack_arrays
+from compute.studies.kinds.flower.plan import FlowerSettingsV3
 from compute.studies.kinds.flower.settings import FlowerSettings
 from compute.studies.reports import blocks
 from compute.studies.reports.blocks import LinePlot, PlotLine, StudyReport, TextTable, show_figure
-from compute.studies.result import StudyResult
+from compute.studies.result import ResultTable, StudyResult
+from compute.studies.rounds.parcels import WEIGHTS_FILE
 
-WEIGHTS_FILE: Final = "model.safetensors"
+__all__ = ["WEIGHTS_FILE", "present"]
+
 COLUMNS_MAX: Final = 6
+ROWS_MAX: Final = 25
+SPANS_MAX: Final = 12
+_ENFORCED: Final = (
+    "Weights, metrics and counts are as the app reported them. Only the least cohort was enforced "
+    "on them."
+)
 
 
-def present(settings: FlowerSettings, result: StudyResult) -> StudyReport:
+def present(settings: FlowerSettings | FlowerSettingsV3, result: StudyResult) -> StudyReport:
+    if isinstance(settings, FlowerSettings):
+        return _present_v2(settings, result)
+    parts = _show_metrics(result, _choose_rounds(settings.rounds), settings.rounds)
+    if "absences" in result.tables:
+        parts.append(_show_absences(result.tables["absences"], settings.rounds))
+    shapes = [tuple(map(str, row)) for row in result.tables["arrays"].rows]
+    parts.append(_show_arrays(shapes))
+    options = ", ".join(f"{name} {it:g}" for name, it in json.loads(settings.optimizer).items())
+    strategy = settings.strategy + (f" ({options})" if options else "")
+    if settings.subclass:
+        strategy += f", and the configs of its subclass {settings.subclass}"
+    start = f" {settings.replaced:,} of the start arrays came from an earlier model."
+    methods = f"{_say_run(settings)} {strategy}.{start if settings.replaced else ''} {_ENFORCED}"
+    return StudyReport(f"Flower app {settings.app[:12]}", parts, methods)
+
+
+def _present_v2(settings: FlowerSettings, result: StudyResult) -> StudyReport:
+    """In versions 1 and 2, the result has the weights."""
+    parts = _show_metrics(result, range(1, settings.rounds + 1), settings.rounds)
+    arrays = unpack_arrays(base64.b64decode(result.documents["weights"]))
+    shapes = [(name, str(array.dtype), str(array.shape)) for name, array in arrays.items()]
+    parts.append(_show_arrays(shapes))
+    momentum = f" and a server momentum of {settings.momentum_ppm / 1e6:g}"
+    strategy = f"{settings.strategy}{momentum if settings.momentum_ppm else ''}"
+    methods = f"{_say_run(settings)} {strategy}. {_ENFORCED}"
+    files = {WEIGHTS_FILE: bytes(safetensors.numpy.save(dict(arrays)))}
+    return StudyReport(f"Flower app {settings.app[:12]}", parts, methods, files=files)
+
+
+def _say_run(settings: FlowerSettings | FlowerSettingsV3) -> str:
+    return (
+        f"The sites ran the Flower app with the hash {settings.app}, and the run config "
+        f"{settings.run_config} beside its own, for {settings.rounds} rounds with"
+    )
+
+
+def _choose_rounds(rounds: int) -> list[int]:
+    """Choose the first round, the last, and round numbers between them."""
+    step = next(step for step in (1, 2, 5, 10, 20, 50, 100) if rounds <= step * ROWS_MAX)
+    return sorted({1, *range(step, rounds, step), rounds})
+
+
+def _show_metrics(
+    result: StudyResult, numbers: Sequence[int], rounds: int
+) -> list[blocks.ReportBlock]:
     series: dict[tuple[Any, Any], dict[Any, Any]] = {}
     for number, phase, name, value, _ in result.tables["metrics"].rows:
         series.setdefault((phase, name), {})[number] = value
@@ -24,22 +81,33 @@ def present(settings: FlowerSettings, result: StudyResult) -> StudyReport:
     head = ("Round", *(f"{phase}: {name}" for phase, name in shown))
     rows = [
         (str(number), *(show_figure(series[key].get(number), 4) for key in shown))
-        for number in range(1, settings.rounds + 1)
+        for number in numbers
     ]
-    note = "Means over the sites, weighted by their examples. metrics.csv has all metrics."
+    everything = "all metrics" if len(numbers) == rounds else "all metrics of all rounds"
+    note = f"Means over the sites, weighted by their examples. metrics.csv has {everything}."
     parts: list[blocks.ReportBlock] = [TextTable("Metrics", head, rows, note)] if shown else []
     for title, key in zip(head[1:], shown, strict=True):
         if points := [point for point in series[key].items() if point[1] is not None]:
             parts.append(LinePlot(title, "Round", key[1], [PlotLine(key[0], points)], False, True))
-    arrays = unpack_arrays(base64.b64decode(result.documents["weights"]))
-    shapes = [(name, str(array.dtype), str(array.shape)) for name, array in arrays.items()]
-    parts.append(TextTable(WEIGHTS_FILE, ("Array", "Type", "Shape"), shapes, is_printed=False))
-    momentum = f" and a server momentum of {settings.momentum_ppm / 1e6:g}"
-    methods = (
-        f"The sites ran the Flower app with the hash {settings.app}, and the run config "
-        f"{settings.run_config} beside its own, for {settings.rounds} rounds with "
-        f"{settings.strategy}{momentum if settings.momentum_ppm else ''}. Weights, metrics and "
-        "counts are as the app reported them. Only the least cohort was enforced on them."
-    )
-    files = {WEIGHTS_FILE: bytes(safetensors.numpy.save(dict(arrays)))}
-    return StudyReport(f"Flower app {settings.app[:12]}", parts, methods, files=files)
+    return parts
+
+
+def _show_absences(absences: ResultTable, rounds: int) -> TextTable:
+    missed: dict[str, list[int]] = {}
+    for number, site in absences.rows:
+        missed.setdefault(str(site), []).append(int(number or 0))
+    rows = [(site, f"{len(it):,} of {rounds:,}", _list_spans(it)) for site, it in missed.items()]
+    note = "All other sites were in every round. absences.csv has each absence."
+    return TextTable("Absences", ("Site", "Rounds missed", "Which"), rows, note)
+
+
+def _list_spans(numbers: Sequence[int]) -> str:
+    spans = []
+    for _, run in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0]):
+        first, *others = (number for _, number in run)
+        spans.append(f"{first} to {others[-1]}" if others else str(first))
+    return ", ".join(spans[:SPANS_MAX]) + (", …" if spans[SPANS_MAX:] else "")
+
+
+def _show_arrays(shapes: Sequence[Sequence[str]]) -> TextTable:
+    return TextTable(WEIGHTS_FILE, ("Array", "Type", "Shape"), shapes, is_printed=False)

@@ -1,13 +1,13 @@
-"""The request of a Flower study: what the ServerApp would send, noted at the submitter."""
+"""The settings of versions 1 and 2: what the ServerApp would send, noted at the submitter."""
 
 import json
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from compute.flower.child import HostReply
-from compute.flower.host import STRATEGIES, unpack_arrays
+from compute.flower.hosted.plans import PLAIN_STRATEGIES
 from compute.studies.kinds.flower.options import FlowerOptions
 from compute.studies.rows import RowNeeds
 from p2p_aios.codec.limits import Range, Size
@@ -40,7 +40,7 @@ class FlowerSettings:
 
 @dataclass(frozen=True, slots=True)
 class FlowerRequest(FlowerSettings):
-    """The settings from version 2 on."""
+    """The settings of version 2."""
 
     TAG = "FlowerRequest"
 
@@ -50,19 +50,32 @@ class FlowerRequest(FlowerSettings):
     """Whether that code uses the Grid."""
 
     def explain_skipped(self) -> list[str]:
-        """Warn of the part of the ServerApp that no study runs."""
-        if not self.stopped_at:
-            return []
-        if self.has_more_phases:
-            return [
-                "The result has only the first phase of the app. The ServerApp uses its Grid again "
-                f"after {self.stopped_at}, but a study runs nothing after the first strategy. Run "
-                "each further phase as its own study, which starts from model.safetensors."
-            ]
+        return explain_skipped(self.stopped_at, self.has_more_phases)
+
+
+def explain_skipped(stopped_at: str, has_more_phases: bool) -> list[str]:
+    """Warn of the part of the ServerApp that no study runs."""
+    if not stopped_at:
+        return []
+    if has_more_phases:
         return [
-            f"The ServerApp's code after the start of its strategy ({self.stopped_at}) does not "
-            "run in a study. The final weights are in model.safetensors."
+            "The result has only the first phase of the app. The ServerApp uses its Grid again "
+            f"after {stopped_at}, but a study runs nothing after the first strategy. Run "
+            "each further phase as its own study, which starts from model.safetensors."
         ]
+    return [
+        f"The ServerApp's code after the start of its strategy ({stopped_at}) does not "
+        "run in a study. The final weights are in model.safetensors."
+    ]
+
+
+def order_server(options: FlowerOptions, action: str, rounds_max: int) -> dict[str, Any]:
+    """Make the order with which `compute.flower.host` runs the ServerApp."""
+    changes = dict(options.run_config or {})
+    if options.rounds and ROUNDS_KEY in options.app.read().defaults:
+        changes[ROUNDS_KEY] = options.rounds
+    order = {"action": action, "run": 1, "site": 0, "sites": options.sites, "run_config": changes}
+    return order | {"rounds": options.rounds, "rounds_max": rounds_max}
 
 
 def make_request(options: FlowerOptions) -> tuple[FlowerRequest, bytes]:
@@ -70,33 +83,54 @@ def make_request(options: FlowerOptions) -> tuple[FlowerRequest, bytes]:
 
     Raises Invalid(`flower_unsupported`), and as `InstalledApp.call`.
     """
-    app, rounds = options.app, options.rounds
-    changes = dict(options.run_config or {})
-    if rounds and ROUNDS_KEY in app.read().defaults:
-        changes[ROUNDS_KEY] = rounds
-    order = {"action": "record", "run": 1, "site": 0, "sites": options.sites, "run_config": changes}
-    order |= {"rounds": rounds, "rounds_max": ROUNDS_MAX}
+    try:
+        return _record_request(options)
+    except Invalid as fault:
+        if fault.code != "flower_unsupported":
+            raise
+        why = f"with a site of release 0.14.0 or earlier, {fault.message}"
+        raise Invalid("flower_unsupported", why) from None
+
+
+def _record_request(options: FlowerOptions) -> tuple[FlowerRequest, bytes]:
+    if options.start_from is not None:
+        raise Invalid("flower_unsupported", "a study cannot have --start-from")
+    app = options.app
+    order = order_server(options, "record", ROUNDS_MAX) | {"bytes_max": ARRAYS_BYTES_MAX}
     with TemporaryDirectory(prefix="aios-flower-") as scratch:
         places = Path(scratch), Path(scratch, "output")
         reply = app.call(order, HostReply(0, b"", b"", b""), *places)
-    plan = json.loads(reply.fields)
-    values = sum(array.size for array in unpack_arrays(reply.arrays).values())
+    plan, changes = json.loads(reply.fields), order["run_config"]
+    values, size = plan["values"], len(reply.arrays) or plan["bytes"]
     if not 1 <= plan["rounds"] <= ROUNDS_MAX:
         why = f"a study has 1 to {ROUNDS_MAX} rounds, not {plan['rounds']}; give --rounds"
         raise Invalid("flower_unsupported", why)
-    if not 0 < values <= VALUES_MAX or len(reply.arrays) > ARRAYS_BYTES_MAX:
+    if not 0 < values <= VALUES_MAX or size > ARRAYS_BYTES_MAX:
         why = f"the start weights need 1 to {VALUES_MAX:,} values in {ARRAYS_BYTES_MAX >> 20} MiB"
-        raise Invalid("flower_unsupported", f"{why}, not {values:,} in {len(reply.arrays) >> 20}")
+        raise Invalid("flower_unsupported", f"{why}, not {values:,} in {size >> 20}")
     strategy = plan["rounds"], plan["strategy"], round((plan["momentum"] or 0) * 1e6)
     sent = json.dumps(changes), plan["messages"], len(reply.arrays), tuple(plan["ignored"])
     return FlowerRequest(*(app.hash, *strategy, *sent, *plan["skipped"])), reply.arrays
 
 
 def needs(settings: FlowerSettings) -> RowNeeds:
-    try:
-        parts = [json.loads(text) for text in (settings.run_config, settings.messages)]
-    except (ValueError, RecursionError):
-        parts = [None]
-    if settings.strategy not in STRATEGIES or not all(isinstance(it, dict) for it in parts):
-        raise Invalid("study_malformed", "the settings are not those of a Flower app")
+    if settings.strategy not in PLAIN_STRATEGIES:
+        raise settings_malformed()
+    read_object(settings.run_config)
+    read_object(settings.messages)
     return RowNeeds((), app=settings.app)
+
+
+def read_object(text: str) -> dict[str, Any]:
+    """Read JSON of the settings. Raises Invalid(`study_malformed`)."""
+    try:
+        found = json.loads(text)
+    except (ValueError, RecursionError):
+        found = None
+    if not isinstance(found, dict):
+        raise settings_malformed()
+    return found
+
+
+def settings_malformed() -> Invalid:
+    return Invalid("study_malformed", "the settings are not those of a Flower app")

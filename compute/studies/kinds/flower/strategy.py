@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s
-from compute.flower.host import NamedArrays, unpack_arrays
+from compute.flower.hosted.records import NamedArrays, unpack_arrays
 from compute.studies.algorithm import Asking
 from compute.studies.averaging import ERROR_BITS
 from compute.studies.kinds.flower import means
