@@ -132,6 +132,7 @@ def test_every_section_is_read(tmp_path: Path) -> None:
         ),
         ("[store]\nkeep_blocks = -1", "invalid config_out_of_range: store.keep_blocks"),
         ("[store]\nblob_quota_bytes = 0", "invalid config_out_of_range: store.blob_quota_bytes"),
+        ("[store]\nround_quota_bytes = 0", "invalid config_out_of_range: store.round_quota_bytes"),
         ("[log]\nlevel = 'loud'", "invalid config_out_of_range: log.level"),
         ("[log]\nformat = 'xml'", "invalid config_out_of_range: log.format"),
         ("[log]\nlevel", "invalid config_malformed: "),

@@ -10,7 +10,7 @@ import trio
 from starlette.types import ASGIApp, Message, Scope
 
 from p2p_aios.rpc.http.throttle import Visitor
-from p2p_aios.rpc.http.wire import READ_BYTES_MAX, Wire
+from p2p_aios.rpc.http.wire import BULK_BYTES_MAX, READ_BYTES_MAX, Wire
 
 CHUNKS_BYTES: Final = 1 << 14
 """Number of bytes that are read at once from a body of unknown length. It is small, so that little
@@ -66,7 +66,7 @@ class Exchange:
         await trio.sleep_forever()  # until the client leaves, which cancels this
 
     async def _take(self) -> bytes:
-        known = min(self._length, READ_BYTES_MAX)
+        known = min(self._length, BULK_BYTES_MAX if self._visitor.is_exempt else READ_BYTES_MAX)
         return await self._wire.take(self._visitor, known if known > 0 else CHUNKS_BYTES)
 
     async def _skip_body(self) -> bool:

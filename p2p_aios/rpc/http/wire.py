@@ -14,6 +14,8 @@ from p2p_aios.rpc.http.throttle import BYTES_PER_STEP, Visitor
 
 READ_BYTES_MAX: Final = 1 << 16
 """Number of bytes that are read in advance."""
+BULK_BYTES_MAX: Final = 1 << 19
+"""The same while a large body is taken in such pieces, which costs less."""
 WRITE_BYTES_MAX: Final = 1 << 18
 """Largest piece that is written with one time limit."""
 WRITE_S_MAX: Final = 10
@@ -34,6 +36,7 @@ class Wire:
         if tls is not None:
             self._stream = trio.SSLStream(stream, tls, server_side=True, https_compatible=True)
         self._received = bytearray()
+        self._ahead_bytes = READ_BYTES_MAX
         self._has_more = trio.Event()
         self._has_room = trio.Event()
         self._is_finished = False
@@ -44,18 +47,19 @@ class Wire:
         """Read until the client leaves. Then cancel `scope`."""
         self._scope = scope
         with suppress(*_ENDED):
-            while data := await self._stream.receive_some(READ_BYTES_MAX):
+            while data := await self._stream.receive_some(self._ahead_bytes):
                 if self._is_finished:
                     continue
                 self._received += data
                 self._has_more.set()
-                while len(self._received) >= READ_BYTES_MAX and not self._is_finished:
+                while len(self._received) >= self._ahead_bytes and not self._is_finished:
                     self._has_room = trio.Event()
                     await self._has_room.wait()
         scope.cancel()
 
     async def take(self, visitor: Visitor, bytes_max: int = READ_BYTES_MAX) -> bytes:
         """The next received bytes. Waits until there are some and it is the visitor's turn."""
+        self._ahead_bytes = max(bytes_max, READ_BYTES_MAX)
         while not self._received:
             self._has_more = trio.Event()
             await self._has_more.wait()

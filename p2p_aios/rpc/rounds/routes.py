@@ -72,13 +72,16 @@ class RoundRoutes:
         self._rates = Rates(PARTY_BYTES_PER_S, PARTY_BYTES_PER_S)
 
     def list_routes(self) -> list[Route]:
-        slot = "/rounds/{study}/{slot}"
+        lacking, add, put, get = (
+            partial(self._serve, handle)
+            for handle in (self._lacking, self._sum, self._put, self._get)
+        )
         return [
             Route("/rounds", self._room, methods=["GET"]),
-            Route(f"{slot}/lacking", partial(self._serve, self._lacking), methods=["POST"]),
-            Route(f"{slot}/sum", partial(self._serve, self._sum), methods=["GET"]),
-            Route(f"{slot}/{{cid}}", partial(self._serve, self._put), methods=["PUT"]),
-            Route(f"{slot}/{{cid}}", partial(self._serve, self._get), methods=["GET"]),
+            Route("/rounds/{study}/{slot}/lacking", lacking, methods=["POST"]),
+            Route("/rounds/{study}/{slot}/sum", add, methods=["GET"]),
+            Route("/rounds/{study}/{slot}/{cid}", put, methods=["PUT"]),
+            Route("/rounds/{study}/{slot}/{cid}", get, methods=["GET"]),
         ]
 
     async def _room(self, request: Request) -> Response:

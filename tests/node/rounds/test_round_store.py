@@ -70,6 +70,8 @@ async def test_parties_upload_read_and_add(tmp_path):
         for party in (node.sites[0], node.submitter, node.operator):
             assert await party.add(study, 0, cids, len(chunks[0])) == expected
             assert await party.get(study, 0, cids[1], len(chunks[1])) == chunks[1]
+        most = await node.sites[0].add(study, 0, cids[:1] * 64, len(chunks[0]))
+        assert most[:100] == plain_sum([chunks[0][:100]] * 64)
         for data in (b"", item("large", 5 << 20)):
             await node.submitter.put(study, START_SLOT, bytearray(data), cid_of(data))
             assert await node.sites[1].get(study, START_SLOT, cid_of(data), len(data)) == data
