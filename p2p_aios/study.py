@@ -25,7 +25,7 @@ import trio
 
 from compute.export.api import TrainedModel
 from compute.sdk import studies
-from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
+from compute.sdk.study_folder import SavedStudy, check_study_place
 from compute.studies.registry import find_kind
 from compute.studies.result import Figure, StudyResult
 from compute.studies.rows import spell_level
@@ -66,6 +66,8 @@ _FOR_SITES: Final = {
     "profile",
     "budget",
     "deadline",
+    "quorum",
+    "wait",
     "table",
 }
 _FOR_BOTH: Final = {"where", "derive", "out", "quiet", "purpose"}
@@ -106,8 +108,13 @@ class StudyWishes:
     """Such as {"Alter": "age"}. For one table, write "north:Alter"."""
     recode: str | Sequence[str] | Mapping[str, Mapping[Any, Any]] | None = None
     """Such as {"sex": {"w": "female"}, "north:age": {999: None}}."""
+    quorum: int = 0
+    """For a neural network: so many sites suffice for a round, if all owners allow it."""
+    wait: str | None = None
 
     def tell(self, news: ProgressEvent) -> None:
+        if news.event == "last_round" and self.out is None:
+            news = replace(news, text="with out=FOLDER, the last finished round would be kept")
         if not self.quiet and news.event != "step":
             say(news.text)
 
@@ -320,15 +327,14 @@ async def _ask_sites(
     texts = map("=".join, named.items()) if isinstance(named, dict) else named
     budget = None if wishes.budget is None else parse_amount(str(wishes.budget))
     deadline_s = None if wishes.deadline is None else studies.parse_deadline(str(wishes.deadline))
+    wait_s = None if wishes.wait is None else studies.parse_deadline(str(wishes.wait), "wait")
+    submit = partial(studies.submit_study, budget=budget, deadline_s=deadline_s, tell=tell)
     client, key = _open_node(wishes) if wishes.node else open_profile(wishes.profile)
     with interruption:
         async with client:
             sites = await studies.find_sites(client, texts)
-            id = await studies.submit_study(
-                client, key, order, sites, budget=budget, deadline_s=deadline_s, tell=tell
-            )
-            await studies.follow_study(client, id, key, tell)
-            return await save_study(client, id, key, out)
+            id = await submit(client, key, order, sites, quorum=wishes.quorum, wait_s=wait_s)
+            return await collect_study(client, id, key, out, tell)
     say("a submitted study goes on: see `aios study list`, and then `follow` or `cancel`")
     return None
 

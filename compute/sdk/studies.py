@@ -14,32 +14,34 @@ import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
 
-import trio
-
 from compute.sdk.sites import find_older_sites
 from compute.sdk.study_columns import check_columns, fit_cohort
+from compute.sdk.study_progress import describe_progress as describe_progress
+from compute.sdk.study_progress import explain_ending as explain_ending
+from compute.sdk.study_progress import fetch_study, follow_study
+from compute.sdk.study_rounds import WAIT_S, check_quorum, check_room, upload_start
 from compute.studies.algorithm import Algorithm
 from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import Definitions, order_cohort
 from compute.studies.options import check_given
-from compute.studies.protocol import message_bytes_needed, steps_needed
-from compute.studies.registry import find_algorithm, find_kind, keeps_apart, read_asked, reads_types
+from compute.studies.protocol import message_bytes_needed, steps_asked
+from compute.studies.registry import find_algorithm, find_kind, has_rounds, keeps_apart, reads_types
+from compute.studies.rounds.parcels import StartFile
+from compute.studies.rounds.terms import make_terms
 from compute.studies.rows import RowNeeds
-from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
+from compute.studies.sealing import box_key, result_secret, seal_box
 from compute.studies.settings import read_settings, write_settings
 from compute.studies.unsupported import refuse_unsupported
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import parse_duration
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address, is_signed, parse_address
-from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.studies import queries
-from p2p_aios.ledger.studies.queries import StudyView
 from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.progress import ProgressEvent, ProgressListener, ignore_progress
 from p2p_aios.sdk.chapters import require_chapter
@@ -50,7 +52,7 @@ from p2p_aios.tables.names import listed, quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types import studies
 from p2p_aios.types.membership import MemberRole
-from p2p_aios.types.studies import SITES_MAX, StopCause, StudyId, StudySite, StudyStatus
+from p2p_aios.types.studies import SITES_MAX, StudyId, StudySite
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 __all__ = [
@@ -68,18 +70,8 @@ NAME_BYTES_MAX: Final = 64
 DEADLINE_S: Final = 7 * 86_400
 """It begins when all sites have joined. One that is off for a weekend must not end the study."""
 FINAL_S_MAX: Final = 120.0
-LOOK_S_MIN: Final = 0.15
-LOOK_S_MAX: Final = 3.0
-PATIENCE_S: Final = 1.5
-"""A wait is reported only after this time for each site, since every step waits a moment."""
-PATIENCE_S_MAX: Final = 120.0
 PAGES_MAX: Final = 100
 """The beginning of an id is searched in this many pages of the newest studies."""
-_CAUSES: Final = {
-    StopCause.DECLINED: "its owner does not allow it",
-    StopCause.REFUSED: "the data, a disclosure rule or a limit allows no result",
-    StopCause.FAILED: "it has lost its state or its rows, or cannot use a message",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +87,8 @@ class StudyOrder:
     table: str = ""
     options: Mapping[str, Any] = field(default_factory=dict, repr=False, compare=False)
     """As the user has given them. They stay on this machine."""
+    start: StartFile | None = field(default=None, repr=False, compare=False)
+    """The first weights, which `attachment` names."""
 
     @property
     def algorithm(self) -> Algorithm[Any]:
@@ -149,10 +143,10 @@ def _make_order(
 ) -> StudyOrder:
     made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
-    texts = write_settings(settings), cohort
-    order = StudyOrder(
-        algorithm.kind, *texts, algorithm.needs(settings), attachment, purpose, table, options
-    )
+    start = attachment if isinstance(attachment, StartFile) else None
+    attachment = attachment.attachment if isinstance(attachment, StartFile) else attachment
+    asked = write_settings(settings), cohort, algorithm.needs(settings), attachment
+    order = StudyOrder(algorithm.kind, *asked, purpose, table, options, start)
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
     return order
 
@@ -216,12 +210,12 @@ def check_site_names(names: Sequence[str]) -> None:
             raise Invalid("site_repeated", f"the site {quoted(name)} is named twice")
 
 
-def parse_deadline(text: str) -> float:
+def parse_deadline(text: str, what: str = "the deadline") -> float:
     """In seconds. Raises Invalid(`study_malformed`)."""
     with suppress(Invalid):
         if span_ms := parse_duration(text):
             return span_ms / 1000
-    raise Invalid("study_malformed", "the deadline must be a time such as 30m, 12h or 7d")
+    raise Invalid("study_malformed", f"{what} must be a time such as 30m, 12h or 7d")
 
 
 async def submit_study(
@@ -233,12 +227,16 @@ async def submit_study(
     budget: Amount | None = None,
     deadline_s: float | None = None,
     tell: ProgressListener = ignore_progress,
+    quorum: int = 0,
+    wait_s: float | None = None,
 ) -> StudyId:
     """budget: by default 1 AIOS for each site, and none on a private network.
+    quorum: so many sites suffice for a round, if all owners allow it. wait_s: for the others.
 
     Raises Invalid, before anything is paid, if a site does not offer this study or a limit is
     passed; and as `Client.send_and_wait`.
     """
+    check_quorum(order.kind, len(sites), quorum, wait_s)
     await require_chapter(client, NAME, 1, "a study")
     interval_s = (await client.params()).block_interval_ms / 1000
     if deadline_s is None:
@@ -250,8 +248,11 @@ async def submit_study(
         budget = Amount(0 if is_private else AIOS * len(sites))
     order = replace(order, cohort=await fit_cohort(client, order.cohort, sites, order.table, tell))
     order = await _fit_version(client, order, sites, tell)
-    spec = _draft(order, sites, blocks, budget)
+    patience = math.ceil((wait_s or WAIT_S) / interval_s)
+    spec = _draft(order, sites, blocks, budget, quorum, patience)
     await check_columns(client, spec, order.needs)
+    if order.start is not None:
+        await check_room(client, order.start, len(sites))
     if order.attachment:
         keys = [await _offer_key(client, site) for site in sites]
         box = seal_box(key.address + order.attachment, keys, secrets.token_bytes(32))
@@ -262,6 +263,8 @@ async def submit_study(
         text += f", with a budget of {format_amount(budget)} AIOS"
     tell(ProgressEvent("submitted", text, {"study": id.hex()}))
     require_success(await client.wait(id, FINAL_S_MAX))
+    if order.start is not None:
+        await upload_start(client, key, id, order.start, tell)
     return id
 
 
@@ -274,6 +277,18 @@ async def _fit_version(
         return order
     kind = replace(order.kind, version=min(behind.values()))
     why = f"version {order.kind.version} of {kind.name} needs an upgrade at {listed([*behind])}"
+    if has_rounds(order.kind):
+        why += ", and version 2 of the network's chapter `studies`"
+    return order_earlier(order, kind, why, tell)
+
+
+def order_earlier(
+    order: StudyOrder, kind: studies.StudyKind, why: str, tell: ProgressListener
+) -> StudyOrder:
+    """Make the same order for an earlier version, and warn of what that lacks.
+
+    Raises Invalid, with `why`, if that version cannot do it.
+    """
     steps = (step for column in read_cohort(order.cohort).derived for step in column.steps)
     if ("as.Date",) in steps:
         advice = "leave it out if the dates have no times of day"
@@ -284,18 +299,10 @@ async def _fit_version(
         )
     except Invalid as fault:
         raise Invalid(fault.code, f"{fault.message}; {why}") from None
-    risk = "which can give a wrong result without a warning; the changelog lists the cases"
-    if keeps_apart(kind) and not reads_types(kind):
-        risk = (
-            "which reads durations and periods as the integers that each site has stored, and "
-            "whose models know no time zone. Tables without such columns give the same result"
-        )
-    if not keeps_apart(kind):
-        risk += (
-            ". It merges identifiers of 16 digits or more and codes with the same label, and "
-            "ignores the codes behind labels, also in as.numeric()"
-        )
+    risk = _explain_risk(kind, has_rounds(order.kind))
     tell(ProgressEvent("note", f"warning: {why}. This study uses version {kind.version}, {risk}"))
+    if order.start is not None:  # Its weights travel in another form.
+        return earlier
     # The options only show what that version refuses and lacks: since the order was made, its
     # settings may have been replaced, or the lists and files that the options name.
     given = json.loads(order.settings)
@@ -307,47 +314,38 @@ async def _fit_version(
     return replace(order, kind=kind, settings=write_settings(settings))
 
 
-async def follow_study(
-    client: Client,
-    id: StudyId,
-    key: KeyPair | None = None,
-    tell: ProgressListener = ignore_progress,
-) -> StudyView:
-    """Wait until all sites have signed, also while the node is away.
-
-    Raises Invalid: `unknown_study`, and what `explain_ending` returns.
-    """
-    view, told = await fetch_study(client, id), None
-    changed_s, fault = trio.current_time(), None
-    patience_s = PATIENCE_S * len(view.record.sites)
-    while view.record.status.is_open:
-        waited_s, stage = trio.current_time() - changed_s, (view.record.status, view.record.step)
-        if (news := fault or describe_progress(view, is_late=waited_s > patience_s)) != told:
-            tell(told := news)
-        await trio.sleep(min(LOOK_S_MIN + waited_s / 10, LOOK_S_MAX))
-        try:
-            view, fault = await fetch_study(client, id), None
-        except AiosError as error:
-            # A node that has restarted may not have reached the study's block yet.
-            if not isinstance(error, Unavailable) and not error.has(Trait.ABSENT):
-                raise
-            fault = fault or ProgressEvent("note", f"waiting for the node: {error.message}")
-        if stage != (view.record.status, view.record.step):
-            changed_s = trio.current_time()
-            if stage[0] is StudyStatus.RUNNING:  # With large tables, every step takes long.
-                patience_s = max(patience_s, min(2 * waited_s, PATIENCE_S_MAX))
-    if ending := explain_ending(view, key):
-        raise ending
-    return view
+def _explain_risk(kind: studies.StudyKind, lacks_rounds: bool) -> str:
+    """Say how an earlier version differs from the newest."""
+    risks = []
+    if lacks_rounds:
+        risks.append(
+            "which has the earlier training and its limits: every site downloads all updates, "
+            "every round waits for all sites, and an error ends the study without a model"
+        )
+    if find_kind(kind.name).runs_app and kind.version > 1:
+        return risks[0]
+    if keeps_apart(kind) and not reads_types(kind):
+        risks.append(
+            "which reads durations and periods as the integers that each site has stored, and "
+            "whose models know no time zone"
+            + ("" if lacks_rounds else ". Tables without such columns give the same result")
+        )
+    else:
+        risks.append(
+            "which can give a wrong result without a warning; the changelog lists the cases"
+        )
+    risk = "; and ".join(risks)
+    if not keeps_apart(kind):
+        risk += (
+            ". It merges identifiers of 16 digits or more and codes with the same label, and "
+            "ignores the codes behind labels, also in as.numeric()"
+        )
+    return risk
 
 
 async def cancel_study(client: Client, key: KeyPair, id: StudyId) -> None:
     """The budget returns. Raises Invalid once a site has signed the result."""
     await client.send_and_wait(key, studies.CancelStudy(id), timeout_s=FINAL_S_MAX)
-
-
-async def fetch_study(client: Client, id: StudyId) -> StudyView:
-    return await client.read(queries.get_study, queries.GetStudy(id))
 
 
 async def find_study(client: Client, text: str) -> StudyId:
@@ -374,67 +372,6 @@ def complete_id(text: str, known: Iterable[StudyId], what: str) -> StudyId:
     return ids[0]
 
 
-def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent:
-    """Say how far an open study is. is_late: also say for whom it waits."""
-    status, step = view.record.status, view.record.step
-    figures = {"status": status.name.lower(), "step": step}
-    text = f"step {step + 1}" if status is StudyStatus.RUNNING else status.name.lower()
-    if status is StudyStatus.RUNNING and (usual := _usual_steps(view.agreement.spec)):
-        figures["steps_usual"] = usual
-        text += f" of usually up to {usual}" if step < usual else " (more than usual)"
-    if not is_late:
-        return ProgressEvent("step", text, figures)
-    names = [site.name for site in view.agreement.spec.sites if site.address in view.awaited]
-    if status is StudyStatus.JOINING:
-        text += f": waiting for {listed(names)} to approve (`aios worker approve`), unless such a "
-        text += "site is off, or still reads its table"
-    else:
-        text += f": waiting for {listed(names)}; such a site is off, or is still at work"
-        if step <= 1:
-            text += ", or must approve again because its table has changed"
-    return ProgressEvent("waiting", text, {**figures, "awaited": names})
-
-
-@lru_cache(maxsize=1)
-def _usual_steps(spec: studies.SubmitStudy) -> int | None:
-    """The totals decide how many steps a study takes, and only the sites see them."""
-    try:
-        return find_algorithm(spec.kind).usual_steps(read_asked(spec))
-    except Invalid:
-        return None
-
-
-def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | None:
-    """Why a study has ended without a result. The submitter's key opens a site's reason."""
-    record, spec = view.record, view.agreement.spec
-    if record.status is StudyStatus.CANCELLED:
-        if record.stopped_by is not None:
-            who = {site.address: site.name for site in spec.sites}.get(record.stopped_by)
-            why = f"the validators have removed {who or 'its submitter'} from the network"
-            return Invalid("study_cancelled", f"the study has ended: {why}")
-        return Invalid("study_cancelled", "the submitter has cancelled the study")
-    if record.status is StudyStatus.DISAGREED:
-        return Invalid("study_disagreed", f"the sites have disagreed in step {record.step + 1}")
-    if record.status is StudyStatus.EXPIRED:
-        parts = record.messages if all(view.agreement.joins) else view.agreement.joins
-        late = [site.name for site, part in zip(spec.sites, parts, strict=True) if part is None]
-        return Invalid("study_expired", f"the deadline passed while waiting for {listed(late)}")
-    if record.stop is None:
-        return None
-    name = spec.sites[record.sites.index(record.stopped_by)].name
-    code = "study_stopped"
-    why = _CAUSES[record.stop.cause]
-    if key is not None:
-        with suppress(Invalid):
-            said, text = open_reason(record.stop.reason, result_secret(key, spec))
-            code, why = said if re.fullmatch("[a-z][a-z0-9_]{0,63}", said) else code, escape(text)
-    if why.startswith(SHARED_REASON):
-        return Invalid(code, why.removeprefix(SHARED_REASON), reported_by=name)
-    if why == _CAUSES[StopCause.REFUSED]:  # Only the sealed reason says whose refusal it is.
-        return Invalid(code, f"{why} (reported by {quoted(name)})", reported_by=name)
-    return Invalid(code, f"{quoted(name)} has stopped the study: {why}", site=name)
-
-
 def _parse_prefix(text: str) -> str:
     if not re.fullmatch("[0-9a-f]{4,64}", prefix := text.lower().removeprefix("0x")):
         raise Invalid("id_malformed", "give the first 4 to 64 hexadecimal digits of a study's id")
@@ -442,15 +379,24 @@ def _parse_prefix(text: str) -> str:
 
 
 def _draft(
-    order: StudyOrder, sites: Sequence[StudySite], blocks: int, budget: Amount
+    order: StudyOrder,
+    sites: Sequence[StudySite],
+    blocks: int,
+    budget: Amount,
+    quorum: int = 0,
+    patience: int = 0,
 ) -> studies.SubmitStudy:
     """Without attachment and result key. Raises Invalid(`study_malformed`) beyond its limits."""
     asked = tuple(sites), order.kind, order.settings, order.cohort
     algorithm = order.algorithm
-    salt, steps = Hash(secrets.token_bytes(32)), steps_needed(algorithm)
+    salt, steps = Hash(secrets.token_bytes(32)), steps_asked(algorithm, order.asked, quorum)
     spec = studies.SubmitStudy(*asked, None, salt, bytes(32), steps, blocks, budget)
     size = message_bytes_needed(algorithm)
     spec = replace(spec, purpose=order.purpose, table=order.table, message_bytes_max=size)
+    if algorithm.plan_rounds is not None:
+        spec = replace(
+            spec, rounds=make_terms(algorithm.plan_rounds(order.asked), quorum, patience)
+        )
     try:
         return schema.decode(studies.SubmitStudy, schema.encode(spec))
     except Invalid as fault:

@@ -10,20 +10,25 @@ from typing import Final
 
 from compute.contributor.signatures import fetch_order
 from compute.export.manifest import BASE_FILE
+from compute.sdk.study_rounds import TransferLines
 from compute.studies import folder as files
 from compute.studies.evidence import ProvenStudy, check_study, prove_study
 from compute.studies.protocol import SALT_BYTES
 from compute.studies.registry import find_algorithm, read_asked
 from compute.studies.reports.blocks import StudyReport
 from compute.studies.result import StudyResult
+from compute.studies.rounds.parcels import WEIGHTS_FILE
+from compute.studies.rounds.transfer import RoundSlot
 from compute.studies.sealing import open_box, result_secret
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.progress import ProgressEvent, ProgressListener, ignore_progress
 from p2p_aios.sdk import Client
 from p2p_aios.system.drafts import FILE_MODE, list_place, open_draft
-from p2p_aios.system.files import write_new
+from p2p_aios.system.files import flush_path, read_umask, write_new
+from p2p_aios.types.rounds import RESULT_SLOT
 from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId, SubmitStudy
 from p2p_aios.units import Hash
 
@@ -47,6 +52,8 @@ class SavedStudy:
     """Whether the folder has what a holder of the study's key needs to repeat it."""
     has_model: bool = False
     """Whether it is a model folder, too."""
+    has_rounds: bool = False
+    """If so, it never has steps."""
 
 
 def check_study_place(folder: Path) -> None:
@@ -62,10 +69,14 @@ async def save_study(
     folder: str | os.PathLike[str],
     *,
     with_steps: bool | None = None,
+    weights: Path | None = None,
+    tell: ProgressListener = ignore_progress,
 ) -> SavedStudy:
     """key: the submitter's, or the salted result that a site has kept.
     with_steps: by default, if nodes still have them and they are small. But not for a training: a
-    model gets passed around, and with the study's key its steps show rows.
+    model gets passed around, and with the study's key its steps show rows. Nodes do not keep rounds,
+    so a study that has some is saved without steps.
+    weights: a site's own copy of the file that the result names. Otherwise, it is fetched.
 
     Raises Invalid: `study_unproven`, `study_unreadable`; Unavailable(`blob_unavailable`); and as
     `check_study_place` and `fetch_order`.
@@ -93,9 +104,21 @@ async def save_study(
 
         contents |= joint_files(proven, shown.result) | _name_base(proven)
         with_steps = bool(with_steps)
+    if record.rounds is not None:
+        if with_steps:
+            tell(ProgressEvent("note", "warning: nodes keep no rounds, so no steps are saved"))
+        with_steps = False
     with open_draft(Path(folder), check_study_place) as draft:
         for name, content in contents.items():
             write_new(draft / name, content, FILE_MODE)
+        if (parcel := files.find_weights(shown.result)) is not None:
+            fetched = draft / "fetched"
+            if weights is None:
+                lines = TransferLines("fetching the weights", tell)
+                await RoundSlot(client, study, RESULT_SLOT, tell=lines).get_parcel(parcel, fetched)
+            else:
+                parcel.check(shutil.copyfile(weights, fetched))
+            place_weights(fetched, draft)
         place = draft / files.STEPS_FOLDER
         has_steps = with_steps is not False and await _save_steps(client, proven, place, with_steps)
         if not has_steps:
@@ -103,8 +126,15 @@ async def save_study(
     pace = record.step + 2, require(record.ended, "it is done") - record.submitted
     return SavedStudy(
         Path(folder), study, shown.result, shown.report, shown.summary, *pace, has_steps,
-        shown.has_model,
+        shown.has_model, record.rounds is not None,
     )  # fmt: skip
+
+
+def place_weights(checked: Path, draft: Path) -> None:
+    """Make a private file the weights of a folder that is being written. Raises OSError."""
+    checked.chmod(FILE_MODE & ~read_umask())
+    flush_path(checked)
+    checked.rename(draft / WEIGHTS_FILE)
 
 
 def _name_base(proven: ProvenStudy) -> dict[str, bytes]:

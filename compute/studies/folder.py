@@ -28,7 +28,9 @@ from compute.studies.reports.derived import add_derived
 from compute.studies.reports.page import write_page
 from compute.studies.reports.pictures import write_pictures
 from compute.studies.result import ResultTable, StudyResult, decode_result, in_quotes
+from compute.studies.rounds.parcels import WEIGHTS_DOCUMENT, Parcel
 from compute.studies.rules import strictest
+from compute.studies.settings import read_settings
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
 from p2p_aios.crypto.keys import format_address
@@ -137,8 +139,18 @@ def present_report(
     has_pictures: bool = False,
 ) -> PresentedStudy:
     pages = StudyPages(report, summary, result.warnings, origin, has_pictures)
-    tables = {_file_name(name): _csv(table) for name, table in result.tables.items()}
-    return PresentedStudy(result, report, summary, pages, pages.write(), {**report.files, **tables})
+    figures = {**report.files, **write_tables(result)}
+    return PresentedStudy(result, report, summary, pages, pages.write(), figures)
+
+
+def write_tables(result: StudyResult) -> dict[str, bytes]:
+    return {_file_name(name): _csv(table) for name, table in result.tables.items()}
+
+
+def find_weights(result: StudyResult) -> Parcel | None:
+    """The file of weights that a result names. Raises Invalid(`study_malformed`)."""
+    text = result.documents.get(WEIGHTS_DOCUMENT)
+    return None if text is None else read_settings(Parcel, text)
 
 
 @contextmanager

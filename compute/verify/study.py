@@ -21,6 +21,8 @@ from compute.studies.folder import read_study as read_study
 from compute.studies.folder import read_study_file, read_study_manifest, study_damaged
 from compute.studies.protocol import OpenedStudy
 from compute.studies.registry import find_algorithm, is_superseded
+from compute.studies.rounds.last_round import LAST_ROUND_FILE
+from compute.studies.rounds.parcels import WEIGHTS_FILE, Parcel, hash_file
 from compute.verify.findings import FolderFindings, Sentences
 from compute.verify.study_files import compare_presented
 from p2p_aios.codec.cid import format_cid, matches
@@ -36,6 +38,7 @@ from p2p_aios.documents import (
 )
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client, Trusted
+from p2p_aios.system.refusal import reason
 from p2p_aios.tables.names import listed
 from p2p_aios.types.studies import SITES_MAX, StudyId, StudySite
 from p2p_aios.units import Hash
@@ -86,11 +89,15 @@ def verify_study(
     `study_folder_too_new`, `unknown_study_kind`. All else that is wrong is a difference.
     """
     folder = Path(folder)
+    if (folder / LAST_ROUND_FILE).exists() and not (folder / files.MANIFEST_FILE).exists():
+        why = "this is the last round of a study that has ended early; the sites have not signed it"
+        raise study_damaged(folder, why)
     if is_model_folder(str(folder)) and not (folder / files.MANIFEST_FILE).exists():
         raise study_damaged(folder / files.MANIFEST_FILE, "it is missing; try `aios verify model`")
     manifest = read_study_manifest(folder)
     if key is not None and not (folder / files.STEPS_FOLDER).is_dir():
         why = "it is missing, so a key has nothing to open; a training saves it only on request"
+        why += ", and has none if nodes have dropped its rounds"
         raise study_damaged(folder / files.STEPS_FOLDER, why)
     findings, steps = FolderFindings(), 0
     try:
@@ -132,6 +139,10 @@ def compare_study(
     findings.checked.append(f"{files.RESULT_FILE}, against the {whose}")
     own = {files.MANIFEST_FILE, files.RESULT_FILE, files.PROOFS_FILE}
     own |= compare_presented(folder, shown, "the signed result", findings)
+    if (parcel := files.find_weights(shown.result)) is not None:
+        own.add(WEIGHTS_FILE)
+        with findings.checking(f"{WEIGHTS_FILE}, against its hash in the signed result"):
+            findings.differences.extend(_compare_weights(folder / WEIGHTS_FILE, parcel))
     if shown.has_model:
         # Only a model needs ONNX, which is slow to import.
         from compute.verify.study_model import compare_joint
@@ -190,6 +201,17 @@ def repeat_steps(folder: Path, proven: ProvenStudy, key: bytes) -> Iterator[list
         yield opened.absorb(messages)
     if opened.course.result is None or opened.seal_result()[0] != proven.record.commitment:
         raise Invalid("study_unproven", "the signed result does not follow from the totals")
+
+
+def _compare_weights(path: Path, parcel: Parcel) -> Iterator[str]:
+    if not path.is_file():
+        yield f"{path}: it is missing"
+        return
+    try:
+        if path.stat().st_size != parcel.size or hash_file(path) != parcel.digest:
+            yield f"{path} does not follow from the signed result"
+    except OSError as error:
+        yield f"{path}: {reason(error)}"
 
 
 def _compare_record(proven: ProvenStudy, prove_again: ProveStudy) -> str:

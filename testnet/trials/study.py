@@ -25,11 +25,12 @@ from compute.contributor.studies.journal import StudyJournal, read_study_key
 from compute.export.api import as_table
 from compute.flower.child import InstalledApp
 from compute.sdk import studies
+from compute.sdk.last_round import collect_study
 from compute.sdk.studies import StudyOrder
-from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
+from compute.sdk.study_folder import SavedStudy, check_study_place
 from compute.studies.cohort import Cohort, read_cohort
 from compute.studies.derived.ordering import COMPOUND_NAME, drop_implied
-from compute.studies.registry import find_kind
+from compute.studies.registry import find_kind, has_rounds
 from compute.studies.result import ResultTable
 from compute.studies.rows import ERROR_FILE, CellKind, RowNeeds, match_column
 from compute.studies.settings import write_settings
@@ -73,19 +74,23 @@ class StudyNetwork(LocalNetwork):
     """`column_key`s that all the files are known to have."""
 
     async def run(self, order: StudyOrder, out: Path, key_file: Path | None = None) -> SavedStudy:
-        """key_file: gets the study's key. Raises as `follow_study` and `save_study`."""
+        """key_file: gets the study's key. Raises as `collect_study`."""
         cohort = drop_implied(order.cohort, lambda name: column_key(name) in self.columns)
         order = replace(order, cohort=cohort)
+        if key_file is not None and has_rounds(order.kind):
+            kind = replace(order.kind, version=find_kind(order.kind.name).with_rounds - 1)
+            why = f"--save-key needs all steps, which version {order.kind.version} does not keep"
+            order = studies.order_earlier(order, kind, why, self.tell)
         id = await studies.submit_study(self.client, self.key, order, self.sites)
+        tell, with_steps = partial(_tell_own, self.tell), bool(key_file) or None
         try:
-            await studies.follow_study(self.client, id, self.key, partial(_tell_own, self.tell))
+            saved = await collect_study(self.client, id, self.key, out, tell, with_steps=with_steps)
         except Invalid as fault:  # These sites are the user's, so the error of its code is shown.
             for site, worker in zip(self.sites, self.plan.workers, strict=True):
                 kept = StudyJournal(self.layout.worker(worker.name), id).kept_file(ERROR_FILE)
                 if site.name == fault.details.get("site") and kept.exists():
                     fault.details["whole"] = kept.read_text()
             raise
-        saved = await save_study(self.client, id, self.key, out, with_steps=bool(key_file) or None)
         if key_file is not None:
             secret = read_study_key(self.layout.worker(self.plan.workers[0].name), id)
             make_parents(key_file)

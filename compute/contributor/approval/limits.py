@@ -41,7 +41,7 @@ def check_limits(folder: Path, origins: Sequence[DataOrigin], rules: DisclosureR
     options = {f"--leave-out {quoted(column_key(name))}" for name in hidden}
     options |= {f"a mapping of {it.name}" for it in origins if it.use.mapping.columns}
     # These are looser only if the owner says so.
-    rules = replace(rules, **dict.fromkeys(PERMISSIONS, False))
+    rules = replace(rules, **dict.fromkeys(PERMISSIONS, False), absences_max=0)
     if (path := folder / LIMITS).exists():
         try:
             last = schema.decode(SiteLimits, path.read_bytes())

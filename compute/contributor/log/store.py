@@ -110,10 +110,14 @@ class SiteLog:
         with self._using():
             self._enter(message, size_bytes)
 
-    def record_action(self, action: Action, blob: bytes, noted_as: bytes = b"") -> None:
-        """Before it is signed. noted_as: the id of its notes, if not that of its request."""
+    def record_action(
+        self, action: Action, blob: bytes, noted_as: bytes = b"", *, more_bytes: int = 0
+    ) -> None:
+        """Before it is signed. noted_as: the id of its notes, if not that of its request.
+        more_bytes: of the chunks or files that the blob names, and that leave with it."""
         with self._using():
-            self._enter(read_message(action), _size_of(action, [blob]), noted_as.hex())
+            size = _size_of(action, [blob]) + more_bytes
+            self._enter(read_message(action), size, noted_as.hex())
 
     def record_signed(self, signed: CheckedTransaction, blobs: Sequence[bytes]) -> None:
         action, nonce = signed.body.action, signed.body.nonce

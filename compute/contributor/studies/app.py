@@ -3,7 +3,8 @@
 import json
 import logging
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
@@ -86,7 +87,7 @@ class SiteApp:
         return []
 
     def rows(self, _runner: object) -> SiteRows:
-        return SiteRows(_NoChunks(), {}, 0, 0, app=self._call)
+        return SiteRows(_NoChunks(), {}, 0, 0, app=self._call, run_app=self._take_turn)
 
     def _call(self, number: int, order: Mapping[str, Any], arrays: bytes) -> tuple[bytes, bytes]:
         """The reply and the new state are one file, so that a restart repeats no round."""
@@ -97,16 +98,32 @@ class SiteApp:
         if kept.number < number:
             order = {**order, "run": int.from_bytes(journal.study[:7])}
             given, output = replace(kept, number=number, arrays=arrays), journal.kept_file(OUTPUT)
-            try:
+            with self._telling_owner():
                 kept = self._app.call(order, given, journal.place, output, self._check_going_on)
-            except Invalid as fault:
-                if (whole := fault.details.get("whole")) is not None:
-                    journal.keep_file(ERROR_FILE, whole.encode(errors="replace"))
-                    for line in [*whole.splitlines(), f"all that it has printed is in {output}"]:
-                        log.error("study %s: the app: %s", journal.study.hex()[:16], line)
-                raise
             journal.write("app", kept)
         return kept.fields, kept.arrays
+
+    def _take_turn(
+        self, order: Mapping[str, Any], weights: Path, own: Path | None, folder: Path
+    ) -> bytes:
+        order = {**order, "run": int.from_bytes(self.journal.study[:7])}
+        output = self.journal.kept_file(OUTPUT)
+        with self._telling_owner():
+            return self._app.take_turn(order, weights, own, folder, output, self._check_going_on)
+
+    @contextmanager
+    def _telling_owner(self) -> Iterator[None]:
+        """The submitter learns only the kind of an error."""
+        journal = self.journal
+        try:
+            yield
+        except Invalid as fault:
+            if (whole := fault.details.get("whole")) is not None:
+                journal.keep_file(ERROR_FILE, whole.encode(errors="replace"))
+                printed = f"all that it has printed is in {journal.kept_file(OUTPUT)}"
+                for line in [*whole.splitlines(), printed]:
+                    log.error("study %s: the app: %s", journal.study.hex()[:16], line)
+            raise
 
     def _check_going_on(self) -> None:
         self.check_approval()

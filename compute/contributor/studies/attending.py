@@ -1,6 +1,6 @@
 """Carries one study between a node and the site's part in it."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, TypeVar
@@ -11,15 +11,17 @@ from compute.contributor.approval.parties import prove_circle
 from compute.contributor.signatures import fetch_order, unsigned_order
 from compute.contributor.standalone.errands import Errand, NodeVisit, open_tasks
 from compute.contributor.standalone.inputs import FINDING_S
+from compute.contributor.studies.attending_rounds import AttendedRounds, open_slot
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import SitePart, StudyStopped
 from compute.contributor.studies.restoring import RestoreGuard, find_repeatability
 from compute.studies.protocol import privacy_of
+from compute.studies.rounds.parcels import WEIGHTS_FILE
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.studies.records import (
     AGREEMENTS,
     STUDIES,
@@ -32,7 +34,8 @@ from p2p_aios.ledger.table import Record, Table
 from p2p_aios.sdk.storage.node_store import NodeStore, find_key
 from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.types.action import Action
-from p2p_aios.types.studies import StudyId, SubmitStudy
+from p2p_aios.types.rounds import RESULT_SLOT
+from p2p_aios.types.studies import SignResult, StudyId, SubmitStudy
 from p2p_aios.units import Cid
 
 FETCHES_MAX: Final = 4
@@ -54,8 +57,11 @@ class AttendedStudy:
         self.errand = Errand(f"study {id.hex()[:16]}", self._find_due, is_free=True)
         self._part: SitePart | None = None
         self._guard: RestoreGuard | None = None
+        self._rounds: AttendedRounds | None = None
+        self._journal = StudyJournal(holdings.folder, id)
         self._uploaded: Action | None = None
         self._serves_at_s = self._woken_s = self._proven_s = 0.0
+        self._seen_step = 0
         self._record: StudyRecord | None = None
         self._agreement: StudyAgreement | None = None
         self._sent: dict[int, Cid] = {}
@@ -69,6 +75,8 @@ class AttendedStudy:
 
     async def attend(self, visit: NodeVisit) -> None:
         self._uploaded, self._serves_at_s = None, 0.0
+        if self._rounds is not None:
+            self._rounds.change_node()
         self.wake()
         await self.errand.run(visit)
 
@@ -126,14 +134,49 @@ class AttendedStudy:
     def _guard_of(self, part: SitePart) -> RestoreGuard:
         if self._guard is None:
             repeatability = find_repeatability(part.spec, part.attachment or b"")
-            self._guard = RestoreGuard(StudyJournal(self._holdings.folder, self._id), repeatability)
+            self._guard = RestoreGuard(self._journal, repeatability)
         return self._guard
 
     async def _answer(self, visit: NodeVisit, part: SitePart, record: StudyRecord) -> Action | None:
         has_answered = record.messages[part.place] is not None
+        if record.step != self._seen_step and self._serves_at_s:
+            self._serves_at_s = trio.current_time() + STALLED_S
+        self._seen_step = record.step
         if trio.current_time() >= self._serves_at_s:
-            await self._serve(visit, part, record.step + has_answered)
-        for step in range(part.step, record.step):
+            await self._serve(visit, part, record)
+        await self._absorb(visit, part, record)
+        if part.is_in_rounds:
+            rounds = self._rounds = self._rounds or self._open_rounds(part)
+            if note := await rounds.follow(visit, record):
+                return note
+            if not require(part.rounds, "it is in them").checkpoint.state.is_over:
+                if not has_answered:
+                    await self._check_grant(visit, part)
+                return await rounds.answer(visit, record)
+            await self._call(part, part.leave_rounds)
+            await self._absorb(visit, part, record)
+        if has_answered or not part.is_in_roster:
+            return None
+        await self._check_grant(visit, part)
+        with visit.contact.patiently():
+            is_trial = await visit.orders.is_own_testnet()
+        answer = await self._call(part, partial(part.answer, is_trial=is_trial))
+        if self._uploaded != answer.action:
+            await self._announce(part, visit)
+            parcel = part.parcel if isinstance(answer.action, SignResult) else None
+            size = parcel.size if parcel else 0
+            visit.performer.log.record_action(answer.action, answer.message, more_bytes=size)
+            if parcel is not None:
+                slot = open_slot(visit, self._id, RESULT_SLOT)
+                path = self._journal.kept_file(WEIGHTS_FILE)
+                await slot.put_parcel(parcel, path, part.place / len(record.sites))
+            await visit.performer.upload(visit.client, answer.message, answer.cid)
+            self._uploaded = answer.action
+        return answer.action
+
+    async def _absorb(self, visit: NodeVisit, part: SitePart, record: StudyRecord) -> None:
+        """The steps that have closed, up to the rounds."""
+        while (step := part.step) < record.step and not part.is_in_rounds:
             cids = (await _prove(visit, STUDY_STEPS, step_key(self._id, step))).messages
             if len(cids) != len(part.spec.sites):
                 raise unsigned_order()
@@ -144,20 +187,19 @@ class AttendedStudy:
             messages.insert(part.place, own)
             await self._call(part, partial(part.absorb, messages, cids))
             self._serves_at_s = trio.current_time() + STALLED_S
-        if has_answered:
-            return None
+
+    def _open_rounds(self, part: SitePart) -> AttendedRounds:
+        self._serves_at_s = 0.0  # After a restart, the node may lack answers of the open round.
+        return AttendedRounds(part, partial(self._call, part), partial(self._announce, part))
+
+    async def _announce(self, part: SitePart, visit: NodeVisit) -> None:
+        """An answer is about to leave."""
+        await self._call(part, self._guard_of(part).note_leaving)
+        self._note(visit, part)
+
+    async def _check_grant(self, visit: NodeVisit, part: SitePart) -> None:
         if (stored := part.start and part.start.stored) and not await self._may_read(visit, stored):
             part.decline("the grant of its data has ended")
-        with visit.contact.patiently():
-            is_trial = await visit.orders.is_own_testnet()
-        answer = await self._call(part, partial(part.answer, is_trial=is_trial))
-        if self._uploaded != answer.action:
-            await self._call(part, self._guard_of(part).note_leaving)
-            self._note(visit, part)
-            visit.performer.log.record_action(answer.action, answer.message)
-            await visit.performer.upload(visit.client, answer.message, answer.cid)
-            self._uploaded = answer.action
-        return answer.action
 
     def _note(self, visit: NodeVisit, part: SitePart) -> None:
         spec = part.spec
@@ -180,9 +222,12 @@ class AttendedStudy:
                 return False
         return True
 
-    async def _serve(self, visit: NodeVisit, part: SitePart, steps: int) -> None:
+    async def _serve(self, visit: NodeVisit, part: SitePart, record: StudyRecord) -> None:
         """Upload what the node lacks: a site that has restarted needs the messages of all steps."""
-        for step in range(steps):
+        steps: Iterable[int] = range(record.step + (record.messages[part.place] is not None))
+        if part.spec.rounds:
+            steps = sorted(self._journal.list_answered().intersection(steps))
+        for step in steps:
             recall = partial(part.recall, step)
             if step not in self._sent:
                 self._sent[step] = cid_of(await self._call(part, recall))
@@ -190,6 +235,8 @@ class AttendedStudy:
                 is_held = await visit.client.has_blob(self._sent[step])
             if not is_held:
                 await visit.performer.upload(visit.client, await self._call(part, recall))
+        if self._rounds is not None:
+            await self._rounds.serve(visit, record)
         self._serves_at_s = trio.current_time() + STALLED_S
 
     async def _call(self, part: SitePart, work: Callable[[], T]) -> T:

@@ -5,8 +5,11 @@
 | `open/ID/rows`, `open/ID/start` | before the site joins, or asks its owner |
 | `open/ID/join`, `open/ID/answer-N` | before any byte of them leaves |
 | `open/ID/witness`, `open/ID/witness-*` | if its answers may vary: anew before each one leaves |
+| `open/ID/rounds/` | see `compute.contributor.studies.rounds` |
 | `keys/ID` | from step 1 on, and after the end |
 | `keys/ID.result`, `keys/ID.plain` | before the site signs it, and after the end |
+| `keys/ID.model.safetensors` | likewise, if the result names weights; or with the next |
+| `keys/ID.last-round` | after a study has ended early in its rounds |
 | `keys/ID.NAME` | when the algorithm has something for the owner alone, and after the end |
 """
 
@@ -20,7 +23,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
-from p2p_aios.system.files import replace_file, sync_folder
+from p2p_aios.system.files import flush_path, replace_file, sync_folder
 from p2p_aios.types.studies import AnswerStep, SignResult, StudyId
 from p2p_aios.units import Hash
 
@@ -29,6 +32,7 @@ _ANSWERS: Final = Vocabulary((AnswerStep, SignResult))
 OPEN: Final = Path("studies", "open")
 KEYS: Final = Path("studies", "keys")
 PLAIN_RESULT: Final = "plain"
+LAST_ROUND: Final = "last-round"
 
 T = TypeVar("T")
 
@@ -81,6 +85,22 @@ class StudyJournal:
 
     def keep_file(self, name: str, data: bytes) -> None:
         replace_file(self.kept_file(name), data)
+
+    def keep_copy(self, name: str, source: Path) -> None:
+        """For a large file that is on disk, and that nobody changes."""
+        draft = self.place / "copy"
+        draft.unlink(missing_ok=True)
+        try:
+            draft.hardlink_to(source)
+        except OSError:
+            shutil.copy(source, draft)
+            flush_path(draft)
+        draft.replace(self.kept_file(name))
+        sync_folder(self._key_file.parent)
+
+    def list_answered(self) -> set[int]:
+        """The steps outside the rounds."""
+        return {int(place.name.removeprefix("answer-")) for place in self.place.glob("answer-*")}
 
     def kept_file(self, name: str) -> Path:
         return self._key_file.with_suffix(f".{name}")

@@ -1,7 +1,7 @@
 """A site's part in one study, without the network: whether it joins, and what it answers.
 
 Everything that it returns is in its journal already. The state of the algorithm is never stored:
-after a restart, it follows again from the messages of all steps.
+after a restart, it follows again from the messages of all steps. Only `rounds` stores its own.
 """
 
 import logging
@@ -29,12 +29,16 @@ from compute.contributor.studies.order import (
     check_requests,
     check_sites,
 )
+from compute.contributor.studies.rounds import RoundAnswer, SiteRounds
 from compute.contributor.studies.table import TableInput
 from compute.privacy.budget import PrivacyCharge
 from compute.privacy.study_noise import StudyPrivacy
 from compute.studies.cohort import read_cohort
-from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_needed
+from compute.studies.course import StudyCourse
+from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_asked
 from compute.studies.registry import find_algorithm, find_kind, read_asked
+from compute.studies.rounds.parcels import WEIGHTS_FILE, Parcel
+from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
     ATTACHMENT_BYTES_MAX,
@@ -65,6 +69,14 @@ from p2p_aios.units import Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
 """The size of a message without its vector. A message of step 0 has no vector."""
+FAULTS: Final = frozenset(
+    (
+        *("flower_app_failed", "flower_reply_unfit", "module_failed", "training_diverged"),
+        *("update_diverged", "study_failed", "study_overflow", "study_too_large"),
+        "study_state_lost",
+    )
+)
+"""No rule and no owner is behind these, so a study with rounds still gives its last one."""
 
 T = TypeVar("T")
 
@@ -121,6 +133,8 @@ class SitePart:
         self.attachment: bytes | None = None
         """None until `begin` has accepted the order."""
         self.circle: RequestCircle | None = None
+        self.rounds: SiteRounds | None = None
+        """From the step before the rounds on, also after their end."""
         self.needs_circle = site.needs_approval
         """Its proofs are fetched only if the owner is asked."""
         self._is_charged = False
@@ -167,7 +181,8 @@ class SitePart:
             raise Invalid("order_differs", "the site has begun with another order than this one")
         if self.joins[self.place] not in (None, join) or (join and not start):
             raise state_lost("the site has lost the secret with which it has joined")
-        if (message := record.messages[self.place]) is not None:
+        may_be_of_round = self.spec.rounds and not self._journal.has(f"answer-{record.step}")
+        if (message := record.messages[self.place]) is not None and not may_be_of_round:
             self.recall(record.step, message)
 
     def begin(self, sealed: bytes | None = None) -> None:
@@ -176,8 +191,12 @@ class SitePart:
         self._journal.create()
         with self._stopping(StopCause.REFUSED):
             algorithm, _ = find_algorithm(spec.kind), read_cohort(spec.cohort)
-            needs = algorithm.needs(read_asked(spec))
-            if spec.steps_max < steps_needed(algorithm):
+            needs = algorithm.needs(asked := read_asked(spec))
+            if (spec.rounds is None) != (algorithm.plan_rounds is None):
+                raise Invalid("study_malformed", "the terms of rounds do not fit this kind")
+            if spec.steps_max < steps_asked(
+                algorithm, asked, spec.rounds.quorum if spec.rounds else 0
+            ):
                 raise Invalid("study_malformed", "the study allows too few steps")
             with self._stopping(StopCause.DECLINED):
                 check_runnable(self._site.consent, needs)
@@ -221,8 +240,10 @@ class SitePart:
     def join(self) -> JoinStudy:
         site, join = self._site, self._journal.read("join", JoinStudy)
         if join is None:
-            secret = self._started.secret
-            join = join_study(site.chain_id, self._id, site.key, secret, site.studies.rules)
+            secret, rules = self._started.secret, site.studies.rules
+            if not (self.spec.rounds and self.spec.rounds.quorum):
+                rules = replace(rules, absences_max=0)
+            join = join_study(site.chain_id, self._id, site.key, secret, rules)
             self._journal.write("join", join)
             kind = self.spec.kind.name
             submitter = self.circle.submitter if self.circle else format_address(self.submitter)
@@ -232,28 +253,20 @@ class SitePart:
     def answer(self, *, is_trial: bool) -> KeptAnswer:
         """The answer to the open step. is_trial: as in `PrivacyBudget`."""
         site, start, name = self._site, self._started, f"answer-{self.step}"
-        if self.step and (self._privacy or not is_trial) and not self._is_charged:
-            # Another secret, or other rows, would give other noise, and must pay again.
-            receipt = sha256(b"receipt" + start.secret + start.snapshot).hex()
-            with self._stopping(StopCause.DECLINED):
-                for charge in self._input.charges(start.charge):
-                    site.budget.pay(charge, receipt if self._privacy else None)
-            self._is_charged = True
+        self._charge(is_trial=is_trial)
         if (kept := self._journal.read(name, KeptAnswer)) is None:
-            member, rows = self._member, self._used.rows(site.runner)
+            member, rows = self._member, self._open_rows()
             if member.opened is not None:
                 self._journal.keep_key(member.opened.key)
-            modules, bases = site.consent.modules, site.consent.bases
-            rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
-            rows = replace(rows, memo=self._memo, keep=self._journal.keep_file, home=site.folder)
             is_last = member.opened is not None and member.opened.course.result is not None
             with self._stopping(StopCause.REFUSED, is_shared=is_last):
                 kept = self._unwritten or KeptAnswer(*member.answer(rows, start.snapshot))
             self._unwritten = kept
             if isinstance(kept.action, SignResult):
-                self._journal.keep_result(
-                    kept.message, require(member.opened, "it has ended").salt_result()
-                )
+                opened = require(member.opened, "it has ended")
+                if opened.course.parcel and (outcome := opened.course.outcome):
+                    self._journal.keep_copy(WEIGHTS_FILE, outcome.weights.path)
+                self._journal.keep_result(kept.message, opened.salt_result())
             self._journal.write(name, kept)
         self._unwritten = None
         if isinstance(kept.action, SignResult):
@@ -267,11 +280,43 @@ class SitePart:
         self.recall(self.step, cids[self.place] if cids else cid_of(messages[self.place]))
         with self._stopping(StopCause.REFUSED, is_shared=True):
             member.absorb(messages, cids)
-        course = require(member.opened, "step 0 opens it").course
-        self.step = member.step
-        self.message_bytes_max = ENVELOPE_BYTES_MAX + (
-            course.vector_bytes if course.question else 0
-        )
+        self._follow_course()
+
+    def answer_round(self, *, is_trial: bool) -> RoundAnswer | None:
+        """As `SiteRounds.answer`."""
+        self._charge(is_trial=is_trial)
+        with self._stopping(StopCause.REFUSED):
+            kept = require(self.rounds, "the rounds are due").answer()
+        self._check_not_withdrawn()
+        return kept
+
+    def conclude(self, work: Callable[[], None]) -> None:
+        """For work on the totals of a round, whose refusal all sites derive."""
+        with self._stopping(StopCause.REFUSED, is_shared=True):
+            work()
+
+    def leave_rounds(self) -> None:
+        """Once they are over."""
+        rounds = require(self.rounds, "the rounds are over")
+        if self.is_in_rounds:
+            outcome = rounds.folder.conclude(rounds.checkpoint.state)
+            with self._stopping(StopCause.REFUSED, is_shared=True):
+                self._member.resume(outcome, rounds.checkpoint)
+            self._follow_course()
+
+    @property
+    def is_in_rounds(self) -> bool:
+        return self.rounds is not None and self._course.rounds is not None
+
+    @property
+    def is_in_roster(self) -> bool:
+        """A site that has missed the last turn of the rounds does not sign."""
+        return self.rounds is None or self.place in self._member.roster
+
+    @property
+    def parcel(self) -> Parcel | None:
+        """Of the weights that go to the submitter beside the result."""
+        return self.rounds and self._course.parcel
 
     def recall(self, step: int, shown: Cid | None = None) -> bytes:
         """The site's message of a step that it has answered, as the chain says."""
@@ -282,6 +327,33 @@ class SitePart:
 
     def decline(self, why: str) -> NoReturn:
         self._end(StopCause.DECLINED, Invalid("study_rejected", why))
+
+    def _follow_course(self) -> None:
+        member, course = self._member, self._course
+        if course.rounds is not None:
+            keys, first = member.open_rounds(), (member.step, member.transcript)
+            training = course.rounds.training
+            self.rounds = SiteRounds(self._journal, keys, training, first, self._open_rows)
+        self.step = member.step
+        self.message_bytes_max = ENVELOPE_BYTES_MAX + (
+            course.vector_bytes if course.question else 0
+        )
+
+    def _charge(self, *, is_trial: bool) -> None:
+        if self.step and (self._privacy or not is_trial) and not self._is_charged:
+            # Another secret, or other rows, would give other noise, and must pay again.
+            start = self._started
+            receipt = sha256(b"receipt" + start.secret + start.snapshot).hex()
+            with self._stopping(StopCause.DECLINED):
+                for charge in self._input.charges(start.charge):
+                    self._site.budget.pay(charge, receipt if self._privacy else None)
+            self._is_charged = True
+
+    def _open_rows(self) -> SiteRows:
+        site, consent = self._site, self._site.consent
+        rows = replace(self._used.rows(site.runner), site=self.place, home=site.folder)
+        rows = replace(rows, modules=consent.modules, bases=consent.bases, memo=self._memo)
+        return replace(rows, attachment=self._started.attachment, keep=self._journal.keep_file)
 
     def _open_attachment(self, sealed: bytes) -> bytes:
         """It begins with its owner's address, because anybody can name its CID."""
@@ -411,6 +483,10 @@ class SitePart:
     def _started(self) -> StudyStart:
         return require(self.start, "it has begun")
 
+    @property
+    def _course(self) -> StudyCourse:
+        return require(self._member.opened, "step 0 opens it").course
+
     @cached_property
     def _privacy(self) -> StudyPrivacy | None:
         return privacy_of(self.spec)
@@ -442,6 +518,8 @@ class SitePart:
 
     def _end(self, cause: StopCause, fault: Invalid) -> NoReturn:
         """It needs no disk: after a restart, the site finds the same cause again."""
+        if self.rounds is not None and cause is StopCause.REFUSED and fault.code in FAULTS:
+            cause = StopCause.FAILED
         log.warning("study %s: %s, because of %s", self._id.hex(), cause.name.lower(), fault)
         reason = seal_reason(fault, self.spec.result_key, secrets.token_bytes(32))
         self.stop = StopStudy(self._id, cause, reason)

@@ -16,7 +16,9 @@ from compute.contributor.standalone.errands import Errand, NodeVisit
 from compute.contributor.studies.attending import AttendedStudy
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import list_journals
+from compute.contributor.studies.leaving import EndedStudy
 from compute.studies.registry import has_rounds
+from compute.studies.rounds.last_round import gives_last_round
 from compute.studies.sealing import box_key, offer_secret
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
@@ -58,6 +60,8 @@ class OfferedSite:
         )
         self._errand = Errand("the offer of studies", self._look, is_free=False)
         self._open: dict[StudyId, AttendedStudy] = {}
+        self._ended: dict[StudyId, EndedStudy] = {}
+        """Those whose last round the site has handed over, or is about to."""
         self._looked = trio.Event()
         others = set(holdings.consent.partners or ()) - {self._address}
         is_limited = holdings.consent.partners and self._offer.kinds
@@ -68,14 +72,15 @@ class OfferedSite:
 
     async def attend(self, visit: NodeVisit) -> None:
         """Ends only by raising the reason to leave this node."""
-        running: set[StudyId] = set()
+        running: set[AttendedStudy | EndedStudy] = set()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._listen, visit)
             nursery.start_soon(self._errand.run, visit)
             while True:
-                for id in self._open.keys() - running:
-                    nursery.start_soon(self._open[id].attend, visit)
-                running, self._looked = set(self._open), trio.Event()
+                studies = {*self._open.values(), *self._ended.values()}
+                for study in studies - running:
+                    nursery.start_soon(study.attend, visit)
+                running, self._looked = studies, trio.Event()
                 await self._looked.wait()
 
     async def _look(self, visit: NodeVisit) -> OfferStudies | None:
@@ -114,12 +119,18 @@ class OfferedSite:
         return replace(self._offer, kinds=kinds)
 
     async def _close_ended(self, visit: NodeVisit) -> None:
-        for journal in list_journals(self.holdings.folder):
-            if journal.study in self._open:
+        journals = list_journals(self.holdings.folder)
+        for id in self._ended.keys() - {journal.study for journal in journals}:
+            self._ended.pop(id).errand.end()
+        for journal in journals:
+            if journal.study in self._open or journal.study in self._ended:
                 continue
             # That the offer does not list it is not enough: the node may be behind.
             record = (await visit.watch.prove(STUDIES, journal.study)).record
-            if record is not None and not record.status.is_open:
+            if record is not None and gives_last_round(record):
+                self._ended[journal.study] = EndedStudy(self.holdings, journal)
+                self._looked.set()
+            elif record is not None and not record.status.is_open:
                 with trio.move_on_after(CLOSING_S_MAX):
                     await self.holdings.in_turn(partial(self.holdings.close, journal, record))
                     log.info("study %s: %s", journal.study.hex()[:16], record.status.name.lower())

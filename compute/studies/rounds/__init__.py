@@ -2,6 +2,6 @@
 
 Read in this order: `training` (what a kind provides) with `optimizers` and `start`; `course` (one
 round after the other) with `survey`, `blocks`, `means` and `state`; `member` (the messages) with
-`terms`, `chunks` and `parcels`. `progress` and `last_round` are what the submitter gets before a
-result, or in its place.
+`terms`, `chunks`, `parcels` and `transfer`. `progress` and `last_round` are what the submitter gets
+before a result, or in its place.
 """

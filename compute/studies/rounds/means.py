@@ -6,6 +6,7 @@ Deviation: integers stay integers if their means are whole, and a counter is rou
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import islice
 from pathlib import Path
 from typing import Any, Final
@@ -29,7 +30,7 @@ _OVERSHOOT: Final = 1.001
 """Rounding can carry a mean just beyond the largest number of its type."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Averaging:
     """What the survey has settled. A site sends chunks of lanes, and a vector with the rest."""
 
@@ -43,7 +44,7 @@ class Averaging:
         exact = sum(scale.block.count for scale in self.scales if scale.block.is_exact)
         return (len(self.scales), blocks.FLAG_BITS), (exact, blocks.WIDE_BITS)
 
-    @property
+    @cached_property
     def chunk_values(self) -> list[int]:
         lanes = sum(scale.lanes * scale.block.count for scale in self.scales)
         return [min(CHUNK_VALUES, lanes - start) for start in range(0, lanes, CHUNK_VALUES)]

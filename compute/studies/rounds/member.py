@@ -152,7 +152,7 @@ class RoundMember:
         return TAG_BYTES + _SEED_BYTES if self.phase is Phase.SEEDS else 0
 
     def answer(self, rows: SiteRows, chunks: BinaryIO) -> tuple[AnswerStep, bytes, list[Cid]]:
-        """The action of the open step, its message, and the CIDs of what it has written to `chunks`.
+        """The action of the open step, its message, and the CIDs of what it writes to `chunks`.
 
         The caller stores all of them before it sends any, and never asks twice.
         """
@@ -212,15 +212,18 @@ class RoundMember:
         start = number * _CID_BYTES
         return [Cid(listed[start : start + _CID_BYTES]) for listed in self._cids.values()]
 
-    def take_sum(self, total: bytes | bytearray) -> bool:
-        """total: of the chunks with the number `added`. Returns False if it fails its tags."""
-        if (values := require(self._opening, "it is adding").open(self.added, total)) is None:
-            return False
-        with self._lanes.open("r+b" if self.added else "wb") as file:
-            file.seek(4 * self.added * self._averaging.chunk_values[0])
-            file.write(values)
-        self.added += 1
-        if self.added == len(self._averaging.chunk_values):
+    def take_sums(self, first: int, totals: Sequence[bytes | bytearray | None]) -> bool:
+        """totals: of consecutive chunks. Returns False at one that is missing or fails its tags."""
+        opening, counts = require(self._opening, "it is adding"), self._averaging.chunk_values
+        with self._lanes.open("r+b" if first else "wb") as file:
+            file.seek(4 * first * counts[0])
+            for number, total in enumerate(totals, first):
+                if total is None or (values := opening.open(number, total)) is None:
+                    return False
+                file.write(values)
+                file.flush()
+                self.added = number + 1
+        if self.added == len(counts):
             self.phase = Phase.COMPLETE
         return True
 

@@ -28,6 +28,11 @@ def make_terms(plan: RoundPlan, quorum: int, patience: int) -> RoundTerms:
     return RoundTerms(size, quorum, patience if quorum else 0)
 
 
+def count_node_bytes(model_bytes: int, sites: int) -> int:
+    """A node holds each site's upload of one round, their sum, and the first or last weights."""
+    return (sites + 2) * model_bytes
+
+
 def allows_quorum(spec: SubmitStudy, rules: DisclosureRules) -> bool:
     """Whether the study asks to go on without sites, and these rules allow as many absences."""
     quorum = spec.rounds.quorum if spec.rounds else 0

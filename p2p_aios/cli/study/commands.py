@@ -1,11 +1,12 @@
 """`aios study`: the commands for submitted studies. `kinds` adds those that submit one."""
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal
+from compute.contributor.studies.journal import LAST_ROUND, PLAIN_RESULT, StudyJournal
 from compute.studies.api import describe_request
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, parse_owner, unlock
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table
@@ -19,6 +20,7 @@ from p2p_aios.cli.study.running import (
     collect,
     option,
     print_saved,
+    tell,
 )
 from p2p_aios.cli.worker.studies import SiteFolder, StudyArgument, study_key
 from p2p_aios.crypto.keys import format_address
@@ -75,6 +77,7 @@ def show(id: StudyArgument) -> None:
         "purpose": spec.purpose,
         "table": spec.table,
         **describe_request(spec),
+        "quorum": f"{record.quorum} of {len(record.sites)} sites" if record.quorum else "",
         "submitter": format_address(record.submitter),
         "budget": show_amount(spec.budget) if spec.budget else "",
         "deadline": f"height {record.deadline}{left}",
@@ -98,6 +101,8 @@ def follow(
     passphrase_file: PassphraseOption = None,
 ) -> None:
     """Wait for a study, and collect its result. That needs only the submitter's key.
+
+    If a training ends by a fault, a cancel or its deadline, -o gets its last finished round.
 
     \b
     aios study follow 3f9c -o odds
@@ -128,19 +133,25 @@ def cancel(id: StudyArgument, signing: Signing) -> None:
 def result(id: StudyArgument, site: SiteFolder, out: ResultOption = None) -> None:
     """At a site: show its scores alone, joint and adapted, or save the result of any study.
 
-    Saving needs a node, for the proofs.
+    Saving needs a node, for the proofs. Of a training that has ended early, it saves the last
+    finished round.
 
     \b
     aios study result 3f9c --key clinic -o model
     """
     from compute.sdk.study_folder import check_study_place, save_study
+    from compute.studies.rounds.parcels import WEIGHTS_FILE
 
     journal = StudyJournal(site.find(), site.find_study(id))
+    if journal.kept_file(LAST_ROUND).exists():
+        return _save_last_round(journal, out)
     if not (kept := journal.kept_file(PLAIN_RESULT)).exists():
         raise Invalid("unknown_study", "this site has signed no result of this study")
     if out is not None:
         check_study_place(out)
-        print_saved(ask(lambda client: save_study(client, journal.study, kept.read_bytes(), out)))
+        weights = journal.kept_file(WEIGHTS_FILE)
+        save = partial(save_study, weights=weights if weights.exists() else None)
+        print_saved(ask(lambda client: save(client, journal.study, kept.read_bytes(), out)))
     if comparison := journal.read_comparison():
         print_comparison(comparison)
     elif out is None:
@@ -148,6 +159,14 @@ def result(id: StudyArgument, site: SiteFolder, out: ResultOption = None) -> Non
 
 
 app.command("key")(study_key)
+
+
+def _save_last_round(journal: StudyJournal, out: Path | None) -> None:
+    from compute.sdk.last_round import save_kept_round
+
+    if out is None:
+        raise typer.BadParameter("this study has ended early; save its last round with -o FOLDER")
+    tell(ask(lambda client: save_kept_round(client, journal, out)))
 
 
 def _find(text: str) -> StudyId:

@@ -80,6 +80,19 @@ class StudyOptions:
         str | None,
         _where("TIME", "With --site: give up 30m, 12h or (default) 7d after all have joined."),
     ] = None
+    quorum: Annotated[
+        int | None,
+        _where(
+            "SITES",
+            "With --site, for a neural network or a Flower app: so many sites suffice for a round, "
+            "if all owners allow it.",
+            min=2,
+        ),
+    ] = None
+    wait: Annotated[
+        str | None,
+        _where("TIME", "With --quorum: how long a round waits for the others. Default: 10m."),
+    ] = None
     detach: Annotated[bool, _where("", "With --site: only submit.", "--detach")] = False
     key: KeyOption = "default"
     passphrase_file: PassphraseOption = None
@@ -96,6 +109,7 @@ class StudyOptions:
             raise typer.BadParameter("give either a file for each site, or --site for each")
         if self.tables and (self.table or self.budget or self.deadline or self.detach):
             raise typer.BadParameter("--table, --budget, --deadline and --detach need --site")
+        self.check_quorum()
         if self.site and (self.rename or self.recode):
             raise typer.BadParameter(
                 "--rename and --recode are only for files; a real site's owner gives them to "
@@ -116,7 +130,8 @@ class StudyOptions:
         )
         out = self.out or Path("model" if order.algorithm.has_model else "study")
         if not self.tables:
-            return self.submit(order, out)
+            self.submit(order, out)
+            return None
         from testnet.trials.api import LocalSites, study_tables
 
         sites = LocalSites(
@@ -132,7 +147,12 @@ class StudyOptions:
                 study_tables(sites, order, out, self.save_key, tell), order.modules[:1]
             )
 
-    def submit(self, order: "StudyOrder", out: Path) -> None:
+    def check_quorum(self) -> None:
+        if not self.site and (self.quorum or self.wait):
+            raise typer.BadParameter("--quorum and --wait need --site")
+
+    def submit(self, order: "StudyOrder", out: Path) -> "SavedStudy | None":
+        """None if it only submits."""
         from compute.sdk.studies import find_sites, parse_deadline, parse_sites, submit_study
         from compute.sdk.study_folder import check_study_place
 
@@ -140,23 +160,27 @@ class StudyOptions:
             checked(parse_sites)(self.site or ())
         budget = checked(parse_amount)(self.budget) if self.budget else None
         deadline_s = checked(parse_deadline)(self.deadline) if self.deadline else None
+        wait_s = checked(partial(parse_deadline, what="--wait"))(self.wait) if self.wait else None
         if not self.detach:
             check_study_place(out)
         key = unlock(self.key, self.passphrase_file)
         sites = ask(lambda client: find_sites(client, self.site or ()))
         submit = partial(submit_study, budget=budget, deadline_s=deadline_s, tell=tell)
+        submit = partial(submit, quorum=self.quorum or 0, wait_s=wait_s)
         with _if_interrupted("`aios study list` shows whether the study was submitted"):
             id = ask(lambda client: submit(client, key, order, sites))
         if self.detach:
             warn(_how_to_go_on(id, out))
-        else:
-            collect(id, key, out)
+            return None
+        return collect(id, key, out)
 
 
-def collect(id: Hash, key: KeyPair, out: Path | None, with_steps: bool = False) -> None:
+def collect(
+    id: Hash, key: KeyPair, out: Path | None, with_steps: bool = False
+) -> "SavedStudy | None":
     """Follow a study to its end, and save the result if there is a folder for it."""
+    from compute.sdk.last_round import collect_study
     from compute.sdk.studies import follow_study
-    from compute.sdk.study_folder import save_study
 
     how = _how_to_go_on(id, out or Path("study"))
     hints = [ProgressEvent("note", f"you may leave with Ctrl-C: {how}")]
@@ -167,12 +191,13 @@ def collect(id: Hash, key: KeyPair, out: Path | None, with_steps: bool = False) 
             tell(hints.pop())
 
     with _if_interrupted(how):
-        ask(lambda client: follow_study(client, id, key, tell_with_hint))
         if out is None:
+            ask(lambda client: follow_study(client, id, key, tell_with_hint))
             tell(ProgressEvent("done", "the study is done; add -o FOLDER to save its result"))
-        else:
-            save = partial(save_study, with_steps=with_steps or None)
-            print_saved(ask(lambda client: save(client, id, key, out)))
+            return None
+        save = partial(collect_study, tell=tell_with_hint, with_steps=with_steps or None)
+        print_saved(saved := ask(lambda client: save(client, id, key, out)))
+    return saved
 
 
 def tell(news: ProgressEvent) -> None:
@@ -201,7 +226,7 @@ def print_saved(saved: "SavedStudy", modules: Sequence[str] = ()) -> None:
         if "model" not in saved.result.documents:
             say(f"at a site: aios model adapt {folder} own.csv -o adapted")
         say(f"check it:  aios verify model {folder}")
-    elif not saved.has_steps:
+    elif not saved.has_steps and not saved.has_rounds:
         warn("the folder lacks the messages of the steps, so nobody can repeat them from it")
 
 

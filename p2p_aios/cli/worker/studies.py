@@ -106,6 +106,17 @@ class StudyConsentOptions:
             "mean of their updates has no ε, and can show single rows.",
         ),
     ] = False
+    absences_max: Annotated[
+        int,
+        Option(
+            "--allow-absences",
+            metavar="SITES",
+            min=0,
+            max=62,
+            help="Rounds of a training may go on without so many sites. As many fewer partners "
+            "can then work out your update, and two sums estimate that of an absent site.",
+        ),
+    ] = 0
     approves_all: Annotated[
         bool,
         Option(
@@ -136,6 +147,7 @@ class StudyConsentOptions:
             return None
         kinds = frozenset(name.strip() for text in self.allow_study for name in text.split(","))
         rules = replace(rules, **{name: getattr(self, name) for name in PERMISSIONS})
+        rules = replace(rules, absences_max=self.absences_max)
         return StudyConsent(frozenset() if kinds == {"none"} else kinds, rules, self.approves_all)
 
 
