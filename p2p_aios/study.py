@@ -16,6 +16,7 @@ single values: see docs/concepts/threat-model.md.
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, fields, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -25,6 +26,7 @@ import trio
 
 from compute.export.api import TrainedModel
 from compute.sdk import studies
+from compute.sdk.last_round import collect_study
 from compute.sdk.study_folder import SavedStudy, check_study_place
 from compute.studies.registry import find_kind
 from compute.studies.result import Figure, StudyResult

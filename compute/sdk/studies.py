@@ -290,7 +290,7 @@ def order_earlier(
     Raises Invalid, with `why`, if that version cannot do it.
     """
     steps = (step for column in read_cohort(order.cohort).derived for step in column.steps)
-    if ("as.Date",) in steps:
+    if ("as.Date",) in steps and not keeps_apart(kind):
         advice = "leave it out if the dates have no times of day"
         raise Invalid("study_malformed", f"{why}, and so does as.Date(); {advice}")
     try:

@@ -74,8 +74,8 @@ async def save_study(
 ) -> SavedStudy:
     """key: the submitter's, or the salted result that a site has kept.
     with_steps: by default, if nodes still have them and they are small. But not for a training: a
-    model gets passed around, and with the study's key its steps show rows. Nodes do not keep rounds,
-    so a study that has some is saved without steps.
+    model gets passed around, and with the study's key its steps show rows. Nodes keep no rounds, so
+    a study that has some is saved without steps.
     weights: a site's own copy of the file that the result names. Otherwise, it is fetched.
 
     Raises Invalid: `study_unproven`, `study_unreadable`; Unavailable(`blob_unavailable`); and as

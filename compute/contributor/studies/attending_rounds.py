@@ -97,7 +97,7 @@ class AttendedRounds:
             await self._upload(visit, kept)
             self._uploaded = kept.action
             await self._run(partial(self._rounds.list_answered, record.kept_from))
-        return kept and kept.action
+        return None if kept is None else kept.action
 
     async def serve(self, visit: NodeVisit, record: StudyRecord) -> None:
         """Upload what the node lacks of the answers that the chain has, and others may need."""

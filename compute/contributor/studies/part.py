@@ -9,9 +9,9 @@ import secrets
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import cached_property
-from typing import Annotated, Final, NoReturn, TypeVar, cast
+from typing import Final, NoReturn, TypeVar
 
 from compute.contributor.approval.definitions import list_requested
 from compute.contributor.approval.desk import RequestState
@@ -20,6 +20,7 @@ from compute.contributor.approval.request import SiteRequest, UsedData
 from compute.contributor.studies.app import SiteApp
 from compute.contributor.studies.asking import word_study
 from compute.contributor.studies.consent import check_runnable
+from compute.contributor.studies.entries import KeptAnswer, StudyStart
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.inputs import InputRefusal, OpenInput, StudyInput
 from compute.contributor.studies.journal import StudyJournal, state_lost
@@ -41,7 +42,6 @@ from compute.studies.rounds.parcels import WEIGHTS_FILE, Parcel
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
-    ATTACHMENT_BYTES_MAX,
     SHARED_REASON,
     offer_secret,
     open_box,
@@ -50,16 +50,11 @@ from compute.studies.sealing import (
 from compute.studies.settings import read_settings
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait, require
 from p2p_aios.ledger.studies.records import StudyAgreement, StudyRecord
-from p2p_aios.tables.dataset import DataTexts
-from p2p_aios.types.action import Action
 from p2p_aios.types.studies import (
-    LARGE_MESSAGE_BYTES_MAX,
-    AnswerStep,
     JoinStudy,
     SignResult,
     StopCause,
@@ -71,7 +66,7 @@ ENVELOPE_BYTES_MAX: Final = 4096
 """The size of a message without its vector. A message of step 0 has no vector."""
 FAULTS: Final = frozenset(
     (
-        *("flower_app_failed", "flower_reply_unfit", "module_failed", "training_diverged"),
+        *("flower_app_failed", "flower_reply_unfit", "module_broken", "training_diverged"),
         *("update_diverged", "study_failed", "study_overflow", "study_too_large"),
         "study_state_lost",
     )
@@ -81,34 +76,6 @@ FAULTS: Final = frozenset(
 T = TypeVar("T")
 
 log = logging.getLogger(__name__)
-
-
-@dataclass(frozen=True, slots=True)
-class StudyStart:
-    """What a site fixes before it joins."""
-
-    order: Hash
-    """The hash of the submitter and its request, whose signature the site has checked."""
-    secret: Hash = field(repr=False)
-    snapshot: Hash
-    charge: PrivacyCharge
-    left_out: DataTexts
-    attachment: Annotated[bytes, Size(0, ATTACHMENT_BYTES_MAX)]
-    stored: Cid | None
-    """The dataset on the storage network. Each answer needs its grant."""
-    data: UsedData
-    is_agreed: bool = False
-    """Whether these rows may be used, and are in the memory of used rows."""
-
-
-@dataclass(frozen=True, slots=True)
-class KeptAnswer:
-    action: Action
-    message: Annotated[bytes, Size(1, LARGE_MESSAGE_BYTES_MAX)]
-
-    @property
-    def cid(self) -> Cid:
-        return cast(AnswerStep | SignResult, self.action).message
 
 
 class StudyStopped(Exception):
@@ -316,7 +283,7 @@ class SitePart:
     @property
     def parcel(self) -> Parcel | None:
         """Of the weights that go to the submitter beside the result."""
-        return self.rounds and self._course.parcel
+        return None if self.rounds is None else self._course.parcel
 
     def recall(self, step: int, shown: Cid | None = None) -> bytes:
         """The site's message of a step that it has answered, as the chain says."""

@@ -292,7 +292,7 @@ class SiteRounds:
 
 def read_checkpoint(journal: StudyJournal) -> Checkpoint | None:
     kept = journal.read(f"{FOLDER}/checkpoint", KeptCheckpoint)
-    return kept and Checkpoint.decode(kept.encoded)
+    return None if kept is None else Checkpoint.decode(kept.encoded)
 
 
 def check_files(folder: RoundFolder, checkpoint: Checkpoint) -> None:

@@ -77,7 +77,8 @@ class OfferedSite:
             nursery.start_soon(self._listen, visit)
             nursery.start_soon(self._errand.run, visit)
             while True:
-                studies = {*self._open.values(), *self._ended.values()}
+                studies: set[AttendedStudy | EndedStudy] = {*self._open.values()}
+                studies.update(self._ended.values())
                 for study in studies - running:
                     nursery.start_soon(study.attend, visit)
                 running, self._looked = studies, trio.Event()

@@ -112,9 +112,10 @@ class Survey:
             if not np.array_equal(new[~is_finite], old[~is_finite], equal_nan=True):
                 why = "has become infinite or NaN; check the data and the learning rate"
                 raise Invalid("update_diverged", f"{where} {why}")
+            is_replaced = bool((is_finite & ~np.isfinite(old)).any())
             vote = vote._replace(
                 keeps_infinite=vote.keeps_infinite or not is_finite.all(),
-                replaces_infinite=vote.replaces_infinite or (is_finite & ~np.isfinite(old)).any(),
+                replaces_infinite=vote.replaces_infinite or is_replaced,
             )
             old, new = blocks.zero_infinite(old), blocks.zero_infinite(new)
         if max(_largest(old), largest := _largest(new)) >= blocks.MAGNITUDE_MAX:
