@@ -231,7 +231,8 @@ async def submit_study(
     wait_s: float | None = None,
 ) -> StudyId:
     """budget: by default 1 AIOS for each site, and none on a private network.
-    quorum: so many sites suffice for a round, if all owners allow it. wait_s: for the others.
+    quorum: so many sites suffice for a round, if all owners allow it. wait_s: how long a step
+    waits for the others. Both become `RoundTerms`.
 
     Raises Invalid, before anything is paid, if a site does not offer this study or a limit is
     passed; and as `Client.send_and_wait`.
