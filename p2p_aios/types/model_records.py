@@ -94,7 +94,7 @@ class ModelStatement:
 
 @dataclass(frozen=True, slots=True)
 class PublishModel(Action, tag=179, since=3):
-    """The submitter of a study records its model, as all sites have stated it."""
+    """The submitter of a study records its model, as its signers have stated it."""
 
     name: ModelName
     statement: ModelStatement

@@ -17,7 +17,7 @@ from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.membership import NameMember
 from p2p_aios.types.registry import BackValidator, RetireValidator
 from p2p_aios.types.sites import DescribeSite
-from p2p_aios.types.studies import StudyStatus
+from p2p_aios.types.studies import LeaveNote, NotePurpose, RoundTerms, StepRole, StudyStatus
 from tests.ledger.membership.test_membership import new_world, vote
 from tests.ledger.membership.test_private import (
     AUDITOR,
@@ -29,7 +29,7 @@ from tests.ledger.membership.test_private import (
     with_sites,
 )
 from tests.ledger.registry.test_backing import earn
-from tests.ledger.studies.sites import join, request
+from tests.ledger.studies.sites import answer, join, request
 from tests.ledger.world import (
     ALICE,
     BOB,
@@ -102,3 +102,18 @@ def test_a_task_can_wait_on_a_chain_without_a_pause_between_blocks():
     world.params = replace(world.params, block_interval_ms=0)
     world.do((WORKERS[0], DescribeSite((), needs_approval=True)), (ALICE, make_task()))
     world.block()
+
+
+def test_the_removal_of_a_site_ends_a_study_whose_quorum_waits_for_it():
+    world = with_sites()
+    gone, *others = WORKERS
+    id = world.last_id(ALICE, request(rounds=RoundTerms(1, 2, 4)))
+    world.do(*((site, join(id)) for site in WORKERS))
+    assert world.do((gone, LeaveNote(id, 0, NotePurpose.RETURNED))) == ("ok",)
+    world.do(*((site, replace(answer(id, 0, site), role=StepRole.ROLL_CALL)) for site in others))
+    world.remove(gone)
+    world.blocks(5)
+    last = LeaveNote(id, 0, NotePurpose.LAST_ROUND)
+    assert world.do((gone, last), (others[0], last)) == ("role_missing", "ok")
+    study = State(world.state).require(STUDIES, id)
+    assert (study.status, study.step, study.notes[1]) == (StudyStatus.CANCELLED, 0, last)
