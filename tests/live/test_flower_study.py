@@ -3,7 +3,7 @@
 import pytest
 import safetensors.numpy
 
-from tests.compute.flower.apps import MESSAGES, PYTHON, needs_flower, write_app
+from tests.compute.flower.apps import MESSAGES, PYTHON, WITH_EVALUATE_FN, needs_flower, write_app
 from tests.live.aios_here import AiosHere
 
 pytestmark = [pytest.mark.slow, pytest.mark.large, needs_flower]
@@ -24,3 +24,21 @@ def test_an_app_runs_from_its_own_environment_and_its_result_can_be_repeated(tmp
     assert "4 examples, as the app counts them, at 2 sites" in (out / "report.html").read_text()
     assert "<svg" in (out / "report.html").read_text()
     assert aios("verify", "study", out, "--key-file", key)["steps"] == 5
+
+
+def test_evaluate_fn_scores_the_result_and_a_second_study_goes_on_from_it(tmp_path):
+    aios, first = AiosHere({"AIOS_HOME": str(tmp_path / "home")}), tmp_path / "first"
+    app = write_app(tmp_path / "app", WITH_EVALUATE_FN)
+    asked = "study", "flower", app, f"--python={PYTHON}", "--contributors=2", "-c", "step.size=3"
+    status, printed, notes = aios.run(*asked, "-o", first)
+    assert status == 0, notes
+    own = printed.partition("Your own evaluate_fn on the final weights")[2]
+    assert own.split()[-4:] == ["round", "2", "first", "1010"]
+    assert aios.run("verify", "study", first)[0] == 0
+    write_app(app, WITH_EVALUATE_FN.replace('"round": number', '"round": 1 / 0'))
+    second = tmp_path / "second"
+    status, _, notes = aios.run(*asked, "--rounds=1", "--start-from", first, "-o", second)
+    assert status == 0, notes
+    assert "evaluate_fn could not score the result" in notes
+    assert safetensors.numpy.load_file(second / "model.safetensors")["weight"][0, 0] == 1015
+    assert aios.run("verify", "study", second)[0] == 0

@@ -2,16 +2,21 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, ClassVar
+from typing import TYPE_CHECKING, Annotated, Any, ClassVar
 
 import typer
 
-from compute.studies.api import DisclosureRules
+from compute.studies.api import DisclosureRules, Kind
+from p2p_aios.cli.shell.display import print_table
+from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.study.running import StudyOptions, option, print_saved, showing_whole_error, tell
 from p2p_aios.cli.worker.app import AppArgument, refuse_epsilon
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.system.process import ending_as_interrupt
-from p2p_aios.system.terminal import warn
+from p2p_aios.system.terminal import json_line, say, warn
+
+if TYPE_CHECKING:
+    from compute.sdk.studies import StudyOrder
 
 
 @dataclass(frozen=True)
@@ -45,7 +50,7 @@ class AppSites:
     epsilon: Annotated[float | None, typer.Option(hidden=True)] = None
 
 
-def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOptions) -> None:
+def run_app(kind: Kind, own: dict[str, Any], local: AppSites, study: AppStudyOptions) -> None:
     """Run a kind of study whose sites have an app. own: the options that the kind declares."""
     from compute.flower.project import parse_config
     from compute.sdk.studies import order_study
@@ -58,6 +63,7 @@ def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOpti
         raise typer.BadParameter("--contributors, --save-key and --keep do not go with --site")
     if not study.site and (study.budget or study.deadline or study.detach):
         raise typer.BadParameter("--budget, --deadline and --detach need --site")
+    study.check_quorum()
     configs, out = (
         [parse_config([text]) for text in local.node_config or [""]],
         study.out or Path("study"),
@@ -75,7 +81,7 @@ def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOpti
         check_study_place(out)
     try:
         with ending_as_interrupt(), showing_whole_error():
-            order = order_study(kind, purpose=study.purpose, app=apps[0], **asked)
+            order = order_study(kind.name, purpose=study.purpose, app=apps[0], **asked)
             if not study.site:
                 # A trial must also run an app that reports one example, as Flower's quickstart.
                 rules = DisclosureRules(cell_min=1, cohort_min=1)
@@ -83,11 +89,35 @@ def run_app(kind: str, own: dict[str, Any], local: AppSites, study: AppStudyOpti
                 saved = study_tables(here, order, out, study.save_key, tell)
                 if int(saved.result.facts["rows"] or 0) < (least := DisclosureRules().cohort_min):
                     warn(f"by default, real sites refuse an app with fewer than {least} examples")
-                return print_saved(saved)
+                print_saved(saved)
+                return _evaluate(kind, order, saved.folder)
     except Invalid as fault:
         if fault.details.get("whole", "").rpartition("\n")[2].startswith("ModuleNotFoundError"):
             warn(f"install the app's libraries: {apps[0].python} -m pip install -e {local.folder}")
         raise
     for text in order.asked.explain_skipped():  # The result may take days.
         warn(text)
-    return study.submit(order, out)
+    if collected := study.submit(order, out):
+        _evaluate(kind, order, collected.folder)
+    return None
+
+
+def _evaluate(kind: Kind, order: "StudyOrder", folder: Path) -> None:
+    """Show what the app's `evaluate_fn` says of a saved result. The folder stays as it is."""
+    evaluate = kind.load("plan").evaluate_result
+    try:
+        with ending_as_interrupt(), showing_whole_error():
+            metrics = evaluate(order.options["app"], order.asked, folder, order.options["sites"])
+    except (AiosError, OSError) as fault:
+        why = fault.message if isinstance(fault, AiosError) else fault.strerror
+        warn(f"warning: evaluate_fn could not score the result: {why}. The result is saved")
+        return
+    if metrics and current().is_json:  # The result must stay the last line of the output.
+        event = {"event": "own_evaluation", "is_signed": False, "metrics": metrics}
+        say(json_line(event), is_aside=True)
+    elif metrics:
+        say("", "Your own evaluate_fn on the final weights. The sites have not signed this")
+        rows = [
+            (name, f"{it:.6g}" if type(it) is float else str(it)) for name, it in metrics.items()
+        ]
+        print_table(("Metric", "Value"), rows, has_fields=False)

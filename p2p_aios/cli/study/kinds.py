@@ -67,7 +67,7 @@ def _declare_command(kind: Kind) -> Callable[..., None]:
         study.run(name, rules, reading, **asked)
 
     def on_app(own: Any, local: AppSites, study: AppStudyOptions) -> None:
-        run_app(kind.name, _parse(options, own), local, study)
+        run_app(kind, _parse(options, own), local, study)
 
     command = on_app if kind.runs_app else on_tables
     fields = [

@@ -64,6 +64,13 @@ def main(grid, context):
     config = ConfigRecord({"lr": context.run_config["step.size"]})
     choose(grid).start(grid, start, context.run_config["num-server-rounds"], train_config=config)
 """
+WITH_EVALUATE_FN = MESSAGES.replace("=config)", "=config, evaluate_fn=score)").replace(
+    "def choose",
+    """def score(number, arrays):
+    return MetricRecord({"round": number, "first": float(arrays["weight"].numpy()[0, 0])})
+
+def choose""",
+)
 NUMPY = """
 import numpy as np
 from flwr.client import ClientApp, NumPyClient

@@ -1,13 +1,17 @@
 """Runs each version of the algorithm `flower` without a chain."""
 
 import base64
+import json
 from dataclasses import replace
 
+from compute.flower.array_files import ArrayFile, write_arrays
 from compute.flower.child import HostReply
-from compute.flower.hosted.records import unpack_arrays
-from compute.studies.kinds.flower.algorithm_v3 import ALGORITHM
+from compute.flower.hosted.records import pack_arrays, unpack_arrays
+from compute.studies.kinds.flower.algorithm import ALGORITHM
+from compute.studies.kinds.flower.plan import FlowerSettingsV3
 from compute.studies.result import decode_result, encode_result
 from compute.studies.rounds.parcels import StartFile
+from compute.studies.rounds.training import TRAINED
 from compute.studies.rows import SiteRows
 from tests.compute.flower.apps import install
 from tests.studies.local import OPEN, HeldChunks, begin, check_tagged
@@ -28,6 +32,35 @@ def site_of(app, attachment=b""):
         return app.take_turn({**order, "run": 1}, weights, own, folder, output)
 
     return SiteRows(HeldChunks([]), {}, 0, 0, attachment=attachment, app=call, run_app=run_app)
+
+
+def site_with(train, reply):
+    """Functions take the place of the app. Both get the site, `reply` also phase and round."""
+
+    def answer(order):
+        return json.dumps({it[0]: reply(order["site"], *it) for it in order["phases"]})
+
+    def call(_number, order, packed):
+        trains = "train" in dict(order["phases"])
+        return answer(order), pack_arrays(
+            train(unpack_arrays(packed), order["site"]) if trains else {}
+        )
+
+    def run_app(order, weights, _own, folder):
+        if "train" in dict(order["phases"]):
+            write_arrays(folder / TRAINED, train(ArrayFile(weights).load_all(), order["site"]))
+        return answer(order)
+
+    return SiteRows(None, {}, 0, 0, app=call, run_app=run_app)
+
+
+def plan(arrays, rounds, momentum=0.0):
+    """What `settle` would give for an app with FedAvgM."""
+    write_arrays((start := StartFile()).path, arrays)
+    start.seal()
+    optimizer = json.dumps({"server_momentum": momentum} if momentum else {})
+    sizes = ArrayFile(start.path).values, len(start.attachment)
+    return FlowerSettingsV3("0" * 64, rounds, "FedAvgM", optimizer, "{}", "{}", *sizes), start
 
 
 def conduct(algorithm, settings, start, sites, rules=RULES, rosters=None):

@@ -9,21 +9,23 @@ import safetensors.numpy
 
 from compute.flower.array_files import ArrayFile, write_arrays
 from compute.studies.kinds.flower import algorithm_v1, algorithm_v2
-from compute.studies.kinds.flower.algorithm_v3 import ALGORITHM
+from compute.studies.kinds.flower.algorithm import ALGORITHM
 from compute.studies.kinds.flower.plan import evaluate_result
 from p2p_aios.errors import Invalid
-from tests.compute.flower.apps import MESSAGES, NUMPY, install, needs_flower, write_app
+from tests.compute.flower.apps import (
+    MESSAGES,
+    NUMPY,
+    WITH_EVALUATE_FN,
+    install,
+    needs_flower,
+    write_app,
+)
 from tests.compute.flower.studies import RULES, conduct, run, site_of
 from tests.studies.local import begin
 
 pytestmark = needs_flower
 V1, V2 = algorithm_v1.ALGORITHM, algorithm_v2.ALGORITHM
 both_versions = pytest.mark.parametrize("algorithm", [V2, ALGORITHM], ids=["v2", "v3"])
-WITH_EVALUATE_FN = MESSAGES.replace(
-    "train_config=config)",
-    "train_config=config,\n        evaluate_fn=lambda number, arrays: MetricRecord("
-    "{'round': number, 'first': float(arrays['weight'].numpy()[0, 0])}))",
-)
 
 
 @pytest.mark.parametrize("algorithm", [V1, V2, ALGORITHM], ids=["v1", "v2", "v3"])
@@ -108,9 +110,7 @@ def test_what_needs_a_server_is_refused_by_name(tmp_path, algorithm, code, named
     ],
 )
 def test_version_2_refuses_what_only_version_3_can_do(tmp_path, code, options, named):
-    with pytest.raises(
-        Invalid, match=f"flower_unsupported: with a site of release 0.14.0.*{named}"
-    ):
+    with pytest.raises(Invalid, match=f"flower_unsupported: before version 3, .*{named}"):
         V2.make(install(write_app(tmp_path, MESSAGES + code)), **options)
 
 
@@ -176,9 +176,11 @@ def test_a_study_goes_on_from_earlier_weights(tmp_path):
 )
 def test_evaluate_fn_runs_on_the_final_weights(tmp_path, evaluating):
     app = install(write_app(tmp_path, evaluating))
-    settings, _ = ALGORITHM.make(app)
-    write_arrays(tmp_path / "final", {"weight": np.full((1, 2), 4, "f4"), "batches": np.array(0)})
-    metrics = evaluate_result(app, settings, tmp_path / "final", 7, 2)
+    settings, _ = ALGORITHM.make(app, rounds=7)
+    write_arrays(
+        tmp_path / "model.safetensors", {"weight": np.full((1, 2), 4, "f4"), "batches": np.array(0)}
+    )
+    metrics = evaluate_result(app, settings, tmp_path, 2)
     assert (metrics["round"], metrics["first"]) == (7, 4)
 
 

@@ -26,7 +26,7 @@ from compute.studies.rounds.optimizers import (
     JointOptimizer,
     JointYogi,
 )
-from compute.studies.rounds.parcels import StartFile
+from compute.studies.rounds.parcels import WEIGHTS_FILE, StartFile
 from compute.studies.rounds.training import ROUNDS_MAX, VALUES_MAX
 from compute.studies.rows import RowNeeds
 from p2p_aios.codec.limits import Range, Size
@@ -81,10 +81,10 @@ class FlowerSettingsV3:
         warnings = explain_skipped(self.stopped_at, self.has_more_phases)
         if self.subclass or self.unused:
             name = self.subclass or "the strategy"
-            idle = f" Its {', '.join(self.unused)} had no effect." if self.unused else ""
+            idle = f" It does without {', '.join(self.unused)}." if self.unused else ""
             warnings.append(
-                f"The study ran Flower's {self.strategy}, with the configs that {name} gave "
-                f"beforehand, on made-up replies.{idle} What it has logged or saved is not of "
+                f"A study runs Flower's {self.strategy}, with the configs that {name} gives "
+                f"beforehand, on made-up replies.{idle} What that class logs or saves is not of "
                 "this study."
             )
         return warnings
@@ -158,16 +158,17 @@ def make_optimizer(strategy: str, options: dict[str, Any]) -> JointOptimizer:
 
 
 def evaluate_result(
-    app: InstalledApp, settings: Any, weights: Path, rounds: int, sites: int
+    app: InstalledApp, settings: FlowerSettingsV3, folder: Path, sites: int
 ) -> dict[str, Any] | None:
-    """Run the strategy's `evaluate_fn` on the weights after so many rounds. None: it has none.
+    """Run the strategy's `evaluate_fn` on the weights in a study's folder. None: it has none.
 
-    settings: of any version. Raises as `InstalledApp.ask`.
+    Raises as `InstalledApp.ask`.
     """
     if "evaluate_fn" not in settings.ignored:
         return None
-    order = {"action": "evaluate", "run": 1, "site": 0, "sites": sites, "rounds": rounds}
-    order |= {"run_config": json.loads(settings.run_config), "weights": str(weights.absolute())}
+    order = {"action": "evaluate", "run": 1, "site": 0, "sites": sites, "rounds": settings.rounds}
+    order["run_config"] = json.loads(settings.run_config)
+    order["weights"] = str(folder.absolute() / WEIGHTS_FILE)
     metrics: dict[str, Any] = _ask(app, order)["metrics"]
     return metrics
 

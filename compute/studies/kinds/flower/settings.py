@@ -88,7 +88,7 @@ def make_request(options: FlowerOptions) -> tuple[FlowerRequest, bytes]:
     except Invalid as fault:
         if fault.code != "flower_unsupported":
             raise
-        why = f"with a site of release 0.14.0 or earlier, {fault.message}"
+        why = f"before version 3, {fault.message}"
         raise Invalid("flower_unsupported", why) from None
 
 
