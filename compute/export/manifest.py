@@ -75,6 +75,8 @@ OWN_NAMES: Final = frozenset(
     | {LAST_STATE_FILE, TRAINING_RECIPE_FILE}
 )
 ADAPTATION_FILE: Final = "adaptation.json"
+UNFINISHED_FILE: Final = "unfinished.json"
+"""What the card says about the last round of a study that has ended early."""
 IMPORTANCES_PLOT: Final = "importances.svg"
 ADAPTED_NAMES: Final = {
     ADAPTATION_FILE,
@@ -119,7 +121,7 @@ class ModelManifest:
     task: TaskId | None
     """None if the model was imported, or comes from a study."""
     is_finished: bool
-    """Whether the task had ended when the folder was written."""
+    """Whether the task had ended when the folder was written, or the study has its result."""
     protection: Protection | None
     """What the task asked of its contributors."""
     passes: Annotated[int, Range(0, 2**48)]
@@ -158,6 +160,11 @@ class ModelManifest:
     def is_study_folder(self) -> bool:
         """Whether `compute.studies.model_folder` has written it."""
         return not self.source and not self.is_training_folder
+
+    @property
+    def is_last_round(self) -> bool:
+        """Whether it is from a study that has ended early. Such a folder has no proofs."""
+        return self.is_study_folder and not self.is_finished
 
     @property
     def is_training_folder(self) -> bool:

@@ -16,7 +16,11 @@ from p2p_aios.units import FIXED_ONE
 NARROW_WIDTH: Final = 128
 """A wider layer curves the loss more, so SGD takes shorter steps."""
 SCAFFOLD_RATE: Final = 0.3
-SCAFFOLD_STEPS: Final = 20
+FULL_RATE_ROWS: Final = 1000
+DECAY_ROWS: Final = 2
+DECAY_MAX: Final = 0.02
+"""The weight decay is `DECAY_ROWS` over the rows of the average site, up to this."""
+SCAFFOLD_STEPS: Final = 30
 """In a round. A small table gets fewer rounds, because each costs the chain two steps."""
 SCAFFOLD_ROUNDS_MIN: Final = 20
 SCAFFOLD_ROUNDS_MAX: Final = 100
@@ -68,7 +72,15 @@ def plan_scaffold(
     rounds = asked.get("rounds", planned)
     if "epochs" not in asked:  # Further rounds add work.
         steps = math.ceil(work / min(rounds, planned))
-    if not asked.keys() & {"rate", "base"}:
-        share = 1 if "module" in asked else min(1, NARROW_WIDTH / max(model.layers[1:]))
-        plan = replace(plan, learning_rate=max(1, round(SCAFFOLD_RATE * share * FIXED_ONE)))
+    if "base" not in asked:  # The planner of a fine-tuning knows its rate better.
+        rate = asked.get("rate") or _choose_rate(model, rows, "module" in asked)
+        decay = asked.get("weight_decay", min(DECAY_ROWS / rows, DECAY_MAX))
+        rate, decay = max(1, round(rate * FIXED_ONE)), round(decay * FIXED_ONE)
+        plan = replace(plan, learning_rate=rate, weight_decay=decay)
     return model, recipes, plan, rounds, asked.get("patience", 0), steps
+
+
+def _choose_rate(model: ModelSpec, rows: int, is_module: bool) -> float:
+    """At the full rate, a network learns a small table by heart in its first rounds."""
+    rate = SCAFFOLD_RATE * min(1, max(0.1, rows / FULL_RATE_ROWS))
+    return rate if is_module else rate * min(1, NARROW_WIDTH / max(model.layers[1:]))

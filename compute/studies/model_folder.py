@@ -1,4 +1,4 @@
-"""The model in the folder of a training, and the folder of an adapted model."""
+"""The model in the folder of a training, and the folders of adapted and unfinished models."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -8,7 +8,7 @@ from typing import Any, Final
 from compute.exact.parameters import write_parameters
 from compute.export import manifest as files
 from compute.export.api import TrainedModel, load_model, open_folder
-from compute.export.chain_api import model_files
+from compute.export.chain_api import find_base_folder, model_files
 from compute.export.manifest import ModelManifest, RoundWeights, damaged, read_manifest
 from compute.studies import folder as study_files
 from compute.studies.evidence import ProvenStudy
@@ -31,6 +31,11 @@ _STAYS: Final = (
     "This model is made from the rows of one site, and can show them. Keep it at that site. "
     "An ε of the joint model does not hold for it."
 )
+_UNFINISHED: Final = (
+    "These are the weights after the last finished round of federated averaging, which need not be "
+    "the best one. The model has no ε. A network can remember rows, and show them to whoever has "
+    "it."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +57,9 @@ def read_training(folder: Path) -> SavedTraining:
     if manifest.adapted_from or not manifest.is_study_folder:
         what = "an adapted model" if manifest.adapted_from else "a model of a task or a record"
         raise Invalid("unknown_model", f"{folder} has {what}; give a folder of `aios study train`")
+    if manifest.is_last_round:
+        why = "has the last round of a study that ended early, which nobody has signed"
+        raise Invalid("unknown_model", f"{folder} {why}; finish it with --start-from")
     proven = study_files.read_study(folder)
     salt, data = study_files.read_result(folder, proven)
     with presenting(Invalid("study_malformed", "the sites have signed no model")):
@@ -69,8 +77,13 @@ def check_signed(folder: Path, proven: ProvenStudy, result: StudyResult) -> None
 
 
 def present_folder(folder: Path) -> PresentedStudy:
-    """The report of a joint or an adapted model. Raises as `read_training` and `load_model`."""
+    """The report of a model of a study. Raises as `read_training` and `load_model`."""
     manifest, path = read_manifest(folder), folder / files.ADAPTATION_FILE
+    if manifest.is_last_round:
+        model, path = load_model(folder), folder / files.UNFINISHED_FILE
+        data = files.read_part(path, files.MANIFEST_BYTES_MAX)
+        with presenting(damaged(path, "it does not describe a last round")):
+            return _present_unfinished(manifest, model, decode_result(data))
     if not manifest.adapted_from:
         training = read_training(folder)
         return study_files.present_study(training.proven, training.data)
@@ -107,21 +120,58 @@ def write_adapted(
     return shown
 
 
+def write_unfinished(
+    folder: Path,
+    model: TrainedModel,
+    chain: Hash,
+    study: StudyId,
+    notice: str,
+    warnings: Sequence[str],
+) -> None:
+    """Fill an empty folder. notice: the first words of the card. Raises OSError."""
+    manifest = describe_model(model, chain, study, is_finished=False)
+    result = StudyResult({}, {"notice": notice}, warnings)
+    with writing_report():
+        contents = _present_unfinished(manifest, model, result).files
+    contents |= model_files(manifest, model, find_base_folder(model))
+    for name, content in (contents | {files.UNFINISHED_FILE: encode_result(result)}).items():
+        write_new(folder / name, content, FILE_MODE)
+
+
 def describe_model(
-    model: TrainedModel, chain: Hash, study: StudyId | None, adapted_from: Cid | None = None
+    model: TrainedModel,
+    chain: Hash,
+    study: StudyId | None,
+    adapted_from: Cid | None = None,
+    *,
+    is_finished: bool = True,
 ) -> ModelManifest:
     weights, family = RoundWeights(cid_of(write_parameters(model.parameters))), model.family
     return ModelManifest(
-        files.VERSION, chain, record=None, parent=None, task=None, is_finished=True,
+        files.VERSION, chain, record=None, parent=None, task=None, is_finished=is_finished,
         protection=None, passes=0, model=family.spec, features=model.features.cid,
-        has_proven_features=adapted_from is None, tensors=family.tensors(), best=weights,
-        last=weights, study=study, adapted_from=adapted_from,
+        has_proven_features=is_finished and adapted_from is None, tensors=family.tensors(),
+        best=weights, last=weights, study=study, adapted_from=adapted_from,
     )  # fmt: skip
 
 
 def joint_files(proven: ProvenStudy, result: StudyResult) -> dict[str, bytes]:
     model = unpack_outcome(result)
     return model_files(describe_model(model, proven.chain_id, proven.record.id), model)
+
+
+def _present_unfinished(
+    manifest: ModelManifest, model: TrainedModel, result: StudyResult
+) -> PresentedStudy:
+    title = f"An unfinished network that predicts {model.features.label.name}"
+    report = report_model(title, model, [], _UNFINISHED)
+    origin = [
+        ("study", require(manifest.study, "it has one").hex()),
+        ("chain", manifest.chain.hex()),
+    ]
+    note = "Nobody has signed this folder, so nothing proves where it comes from."
+    table = TextTable("Its study", ("", "id"), origin, note)
+    return present_report(result, report, str(result.facts["notice"]), table)
 
 
 def _present_adapted(

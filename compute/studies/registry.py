@@ -119,7 +119,9 @@ KINDS: Final = [
         is_heavy=True,
         is_compiled=True,
     ),
-    Kind("fedavg", newest=4, merging=2, untyped=3, variant_of="train", is_heavy=True),
+    Kind(
+        "fedavg", newest=4, merging=2, untyped=3, variant_of="train", is_heavy=True, with_rounds=4
+    ),
     Kind("flower", newest=3, runs_app=True, is_heavy=True, with_rounds=3),
 ]
 

@@ -109,7 +109,7 @@ class FolderVerification:
         if self.training is not None:
             return self._confirm_training(self.training)
         if self.trusts == "nobody":
-            return "the files of this adapted model agree with each other; nobody has signed them"
+            return "the files of this model agree with each other; nobody has signed them"
         if self.trusts == "folder":
             return (
                 "the files agree with the folder's proofs, but nothing ties these to a real chain"
@@ -249,9 +249,11 @@ def _verify_study_model(
 ) -> FolderVerification:
     from compute.studies.model_folder import read_training
     from compute.verify.study import compare_study
-    from compute.verify.study_model import compare_adapted
+    from compute.verify.study_model import compare_adapted, compare_unfinished
 
-    if manifest.adapted_from:
+    if manifest.is_last_round:
+        compare_unfinished(folder, findings)
+    elif manifest.adapted_from:
         compare_adapted(folder, findings)
         figures = (f"parent: the weights {format_cid(manifest.adapted_from)}",)
         outcome = replace(outcome, figures=figures)

@@ -1,4 +1,4 @@
-"""Checks the model in the folder of a training, and the folder of an adapted model."""
+"""Checks the model in the folder of a training, and those of adapted and unfinished models."""
 
 from pathlib import Path
 
@@ -8,6 +8,7 @@ from compute.studies.evidence import ProvenStudy
 from compute.studies.folder import STEPS_FOLDER
 from compute.studies.model_folder import check_signed, describe_model, present_folder
 from compute.studies.result import StudyResult
+from compute.studies.rounds.last_round import LAST_ROUND_FILE
 from compute.verify.findings import FolderFindings
 from compute.verify.folder_files import compare_exports, name_others
 from compute.verify.study_files import compare_presented
@@ -32,9 +33,20 @@ def compare_adapted(folder: Path, findings: FolderFindings) -> None:
     findings.unchecked.append("its parent and its scores: no chain or checkpoint knows this model")
 
 
+def compare_unfinished(folder: Path, findings: FolderFindings) -> None:
+    """Raises Invalid(`model_folder_damaged`)."""
+    source = f"{files.MANIFEST_FILE} and {files.UNFINISHED_FILE}"
+    own = compare_presented(folder, present_folder(folder), source, findings)
+    own |= {files.UNFINISHED_FILE, LAST_ROUND_FILE, "metrics.csv"}
+    _compare_model(folder, own, files.MANIFEST_FILE, findings)
+    findings.trusts = "nobody"
+    findings.unchecked.append("its origin and its metrics: nobody has signed this round")
+
+
 def _compare_model(folder: Path, own: set[str], source: str, findings: FolderFindings) -> None:
     manifest, model = files.read_manifest(folder), load_model(folder)
-    if manifest == describe_model(model, manifest.chain, manifest.study, manifest.adapted_from):
+    origin = manifest.chain, manifest.study, manifest.adapted_from
+    if manifest == describe_model(model, *origin, is_finished=manifest.is_finished):
         findings.checked.append(f"the weights and the features, against {source}")
     else:
         findings.differences.append(f"{folder / files.MANIFEST_FILE} does not fit its model")

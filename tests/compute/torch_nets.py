@@ -46,6 +46,20 @@ class Extremes(nn.Linear):
         return super().forward(x) * self.mask.exp().sum()
 
 
+class NanAfterTraining(nn.Linear):
+    """Its weights stay finite."""
+
+    def __init__(self) -> None:
+        super().__init__(64, 10)
+        self.register_buffer("level", torch.tensor(1.0))
+
+    def forward(self, x: Any) -> Any:
+        if self.training:
+            self.level.fill_(-1)
+            return super().forward(x)
+        return super().forward(x) * self.level.sqrt()
+
+
 def extremes() -> Any:
     return Extremes()
 

@@ -28,7 +28,7 @@ from compute.sdk.learning import TaskDraft, check_draft
 from compute.sdk.pretrained import Assistant, ChatAnswer
 from compute.sdk.studies import fetch_study, order_study, submit_study
 from compute.studies.kinds.fedavg import algorithm, algorithm_v1
-from compute.studies.kinds.fedavg.planned import MarkNetwork, PlannedNetwork
+from compute.studies.kinds.fedavg.planned import MarkNetwork, PlannedNetworkV4
 from compute.studies.registry import find_kind, read_asked
 from compute.verify.batch import verify_job
 from p2p_aios.codec import schema
@@ -348,4 +348,4 @@ def test_a_site_plans_the_lora_that_sites_of_the_release_plan(encoder, tmp_path_
     release = share_release("4e71361", tmp_path_factory)
     assert first.hex() == release.run("-c", RELEASED_PLAN, json.dumps(given)).strip()
     _, second = plan_under(algorithm.ALGORITHM)
-    assert arithmetic_in(schema.decode(PlannedNetwork, second).recipes) == 2
+    assert arithmetic_in(schema.decode(PlannedNetworkV4, second).recipes) == 2

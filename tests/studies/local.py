@@ -3,16 +3,21 @@
 import json
 import os
 import zlib
+from base64 import b64decode, b64encode
 from dataclasses import dataclass, fields, is_dataclass, replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pandas as pd
 import pyarrow as pa
 
+from compute.flower.array_files import ArrayFile
 from compute.studies.course import StudyCourse
 from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.result import decode_result, encode_result
 from compute.studies.ring import pack_vector
+from compute.studies.rounds.state import RoundState
+from compute.studies.rounds.training import RoundsOutcome
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.settings import read_settings, write_settings
@@ -117,15 +122,33 @@ def check_version(name, algorithm, settings, frames, is_exact=True, may_write=Tr
     totals, expected = VECTORS / f"{name}.totals.z", VECTORS / f"{name}.json"
     if may_write and os.environ.get("AIOS_WRITE_VECTORS") and not is_released(algorithm.kind):
         totals.parent.mkdir(exist_ok=True)
-        totals.write_bytes(zlib.compress(json.dumps([total for _, total in steps]).encode()))
+        stored = [total for _, total in steps]
+        stored += [store_rounds(course.outcome)] if course.outcome else []
+        totals.write_bytes(zlib.compress(json.dumps(stored).encode()))
         expected.write_text(outcome_of(course))
     again = begin(algorithm, settings, len(frames), options.get("rules", OPEN))
-    for total in json.loads(zlib.decompress(totals.read_bytes())):
-        again.step(pack_vector(again.question.layout, total))
+    stored = json.loads(zlib.decompress(totals.read_bytes()))
+    while stored:
+        if again.rounds:
+            resume_stored(again, *stored.pop())
+        again.step(pack_vector(again.question.layout, stored.pop(0)))
     assert outcome_of(again) == expected.read_text()
     for table in again.result.tables if is_exact else ():
         today, stored = (frame_of(each.result, table) for each in (course, again))
         pd.testing.assert_frame_equal(today, stored, rtol=1e-7)
+
+
+def store_rounds(outcome):
+    state = RoundState({}, outcome.rounds, tuple(outcome.turns))
+    return state.to_json(), b64encode(outcome.best.path.read_bytes()).decode()
+
+
+def resume_stored(course, state, best):
+    state = RoundState.from_json(state)
+    with TemporaryDirectory() as folder:
+        (path := Path(folder, "best")).write_bytes(b64decode(best))
+        weights = ArrayFile(path)
+        course.resume(RoundsOutcome(state.rounds, state.turns, (), weights, weights), b"")
 
 
 def is_released(kind):

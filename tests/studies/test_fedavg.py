@@ -15,7 +15,7 @@ from compute.export.model import load_model
 from compute.sdk.publishing import read_statement
 from compute.sdk.studies import choose_kind, order_study
 from compute.studies.course import StudyCourse
-from compute.studies.kinds.fedavg import planned
+from compute.studies.kinds.fedavg import algorithm_v3, planned
 from compute.studies.kinds.fedavg.algorithm import ALGORITHM
 from compute.studies.ring import add_vectors
 from compute.studies.training.outcome import unpack_outcome
@@ -29,6 +29,7 @@ from tests.studies.local import OPEN, begin, check_golden, frame_of, rows_of, ru
 from tests.studies.trained import PATIENTS, WILLING, patients, save_training
 
 AVERAGING = replace(OPEN, allows_averaging=True)
+THIRD = algorithm_v3.ALGORITHM
 CNN = "tests.compute.torch_nets:cnn"
 needs_torch = pytest.mark.skipif(not find_spec("torch"), reason="needs the extra `torch`")
 needs_peft = pytest.mark.skipif(not find_spec("peft"), reason="needs the extra `transformers`")
@@ -110,18 +111,19 @@ def test_momentum_changes_all_rounds_but_the_first():
 
 
 def test_stored_totals_give_the_same_model_on_every_machine():
-    settings = ALGORITHM.make("ill", hidden=[3], rounds=3, server_momentum=0.5)
-    check_golden("fedavg", ALGORITHM, settings, PATIENTS, rules=AVERAGING, is_exact=False)
+    for algorithm, more in ((THIRD, {}), (ALGORITHM, {"optimizer": "scaffold"})):
+        settings = algorithm.make("ill", hidden=[3], rounds=3, server_momentum=0.5, **more)
+        check_golden("fedavg", algorithm, settings, PATIENTS, rules=AVERAGING, is_exact=False)
 
 
 def test_sites_that_forget_everything_after_each_step_give_the_same_result():
-    settings = ALGORITHM.make("ill", hidden=[4], rounds=2)
-    course: StudyCourse = begin(ALGORITHM, settings, 3, AVERAGING)
+    settings = THIRD.make("ill", hidden=[4], rounds=2)
+    course: StudyCourse = begin(THIRD, settings, 3, AVERAGING)
     while course.question is not None:
         sites = enumerate(sites_of(PATIENTS, settings))
         vectors = [(course.measure(replace(rows, site=site)), True) for site, rows in sites]
         course.step(add_vectors(course.vector_bytes, vectors))
-    assert course.result.documents == train(hidden=[4], rounds=2).documents
+    assert course.result.documents == run(THIRD, settings, PATIENTS, rules=AVERAGING).documents
 
 
 def test_too_few_held_back_rows_hide_the_losses_too():
@@ -159,7 +161,10 @@ def test_sites_that_plan_different_networks_stop(monkeypatch):
         ({"model": "mlp", "depth": 3}, "--depth cannot"),
         ({"model": "mlp", "class_weight": "balanced"}, "--class-weight cannot"),
         ({"model": "mlp", "goal": "poisson"}, "--goal poisson"),
-        ({"model": "mlp", "rounds": 101}, "--rounds takes 1 to 100"),
+        ({"model": "mlp", "rounds": 2001}, "--rounds takes 1 to 2,000"),
+        ({"model": "mlp", "optimizer": "lion"}, "--optimizer takes sgd, adam or scaffold"),
+        ({"model": "mlp", "optimizer": "scaffold", "momentum": 0.9}, "--momentum is only"),
+        ({"module": CNN, "function": "a:b", "optimizer": "scaffold"}, "--function trains"),
         ({"model": "mlp", "rate": 0}, "--rate"),
         ({"model": "mlp", "server_momentum": 1}, "--server-momentum"),
         ({"model": "mlp", "server_momentum": float("nan")}, "--server-momentum"),
@@ -202,13 +207,13 @@ def test_lora_takes_only_an_encoder_of_texts(tmp_path):
             order_options({"model": "lora", "base": base, "text": "note", **more})
 
 
-def test_the_folder_of_an_mlp_can_be_repeated_and_published(tmp_path):
-    rules = replace(WILLING, allows_averaging=True)
-    saved, key = save_training(
-        tmp_path / "mlp", kind="fedavg", rules=rules, with_steps=True, publish=True
-    )
-    found = verify_study(saved.folder, key=key)
-    assert (found.differences, found.steps) == ((), saved.steps - 3)
+@pytest.mark.parametrize("version", [3, 4])
+def test_the_folder_of_an_mlp_can_be_verified_and_published(tmp_path, version):
+    rules, repeats = replace(WILLING, allows_averaging=True), version == 3
+    asked = {"kind": "fedavg", "version": version, "with_steps": repeats, "publish": True}
+    saved, key = save_training(tmp_path / "mlp", rules=rules, **asked)
+    found = verify_study(saved.folder, key=key if repeats else None)
+    assert (found.differences, found.steps) == ((), saved.steps - 3 if repeats else 0)
     assert read_statement(saved.folder)[0].model.layers == (5, 64, 2)
     assert "Loss on held-back rows, by round" in (saved.folder / "report.html").read_text()
     assert (saved.folder / "model.onnx").is_file()
@@ -219,7 +224,7 @@ def test_a_module_gets_an_array_as_it_is_and_is_repeated_without_pytorch(tmp_pat
     asked = {"label": "y", "module": CNN, "rounds": 3, "epochs": 4, "server_momentum": 0.5}
     frames = [bars(rows, rows) for rows in (40, 120, 200)]
     sites = sites_of(frames, ALGORITHM.make(**asked), modules=frozenset({CNN}))
-    folder = tmp_path / "cnn"
+    folder, asked["version"] = tmp_path / "cnn", 3
     _, key = save_training(folder, sites, kind="fedavg", rules=AVERAGING, with_steps=True, **asked)
     assert load_model(folder, allow_modules=[CNN]).score(bars(), bars().y) > 0.9
     repeat_without_torch(folder, key)
@@ -265,6 +270,7 @@ def test_lora_learns_texts_and_is_repeated_without_its_base(tmp_path):
     with pytest.raises(Invalid, match="base_not_allowed"):
         train_allowed(frames, settings)
     sites, folder = sites_of(frames, settings, bases=AllowedBases((base,))), tmp_path / "lora"
+    asked["version"] = 3
     _, key = save_training(folder, sites, kind="fedavg", rules=AVERAGING, with_steps=True, **asked)
     assert load_model(folder).score(texts, texts.ill) > 0.95
     assert json.loads((folder / "adapter_config.json").read_text())["r"] == 2

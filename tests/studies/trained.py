@@ -6,10 +6,11 @@ import numpy as np
 import pandas as pd
 import trio
 
-from compute.sdk.studies import order_study
+from compute.sdk.studies import order_earlier, order_study
 from compute.sdk.study_folder import save_study
 from compute.studies.protocol import join_study, message_bytes_needed, steps_needed
 from compute.studies.registry import find_algorithm
+from compute.studies.rounds.course import run_locally
 from compute.studies.rows import SiteRows
 from compute.studies.sealing import box_key, result_secret
 from p2p_aios.crypto.hashing import sha256
@@ -43,9 +44,15 @@ PATIENTS = [patients(seed=seed) for seed in range(3)]
 async def conduct_training(
     solo, client, folder, frames=PATIENTS, kind="train", rules=WILLING, with_steps=None, **options
 ):
-    """ALICE submits it to three sites. Returns the `SavedStudy` and the study's key."""
+    """ALICE submits it to three sites. Returns the `SavedStudy` and the study's key.
+
+    Rounds run beside the chain. The option `version` chooses an earlier one of the kind.
+    """
     usual = {} if kind == "train-head" else {"label": "ill", "rounds": 4}
+    version = options.pop("version", None)
     order = order_study(kind, **usual | options)
+    if version is not None:
+        order = order_earlier(order, replace(order.kind, version=version), "", lambda _: None)
     await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
     offer = replace(OFFER, kinds=(order.kind,), submitters=(ALICE.address,))
     await solo.act(*((site, offer) for site in SITES))
@@ -60,6 +67,10 @@ async def conduct_training(
     rows = [replace(own, attachment=order.attachment) for own in rows]
     await solo.act(*zip(SITES, actions, strict=True))
     while not isinstance(actions[0], SignResult):
+        if members[0].opened and (due := members[0].opened.course.rounds):
+            outcome = run_locally(due.training, rows, folder.with_name(f"{folder.name}-rounds"))
+            for member in members:
+                member.opened.course.resume(outcome, b"")
         answers = (member.answer(own) for member, own in zip(members, rows, strict=True))
         actions, messages = zip(*answers, strict=True)
         for member, message in zip(members, messages, strict=True):

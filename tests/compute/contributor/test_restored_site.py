@@ -6,14 +6,15 @@ import time
 from dataclasses import replace
 from functools import partial
 from importlib.util import find_spec
+from types import SimpleNamespace
 
 import pytest
 
 from compute.contributor.studies import restoring
 from compute.contributor.studies.journal import KeptStudyKey, StudyJournal
 from compute.contributor.studies.restoring import Repeatability, RestoreGuard, find_repeatability
-from compute.sdk.studies import order_study
-from compute.studies.kinds.fedavg.network import TrainNetwork
+from compute.sdk.studies import order_earlier, order_study
+from compute.studies.kinds.fedavg.algorithm_v3 import TrainNetwork
 from compute.studies.registry import KINDS
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StopCause, StudyId, StudyStatus
@@ -158,16 +159,20 @@ def test_a_site_that_has_the_result_may_still_sign_it(tmp_path):
 
 
 def test_which_kinds_can_give_another_vector(tmp_path):
+    def repeats(order):
+        spec = SimpleNamespace(kind=order.kind, settings=order.settings, rounds=None)
+        return find_repeatability(spec, order.attachment)
+
     def of(kind, **options):
-        return find_repeatability(order_study(kind, label="y", **options), b"")
+        return repeats(order_study(kind, label="y", **options))
 
     base = write_pretrained(tmp_path / "bert", BERT)
     assert of("fedavg") is Repeatability.ON_THIS_MACHINE
     assert of("fedavg", module="nets:Net") is Repeatability.NEVER
     assert of("fedavg", model="lora", base=base, text="note") is Repeatability.NEVER
-    order = order_study("fedavg", label="y")
+    order, third = order_study("fedavg", label="y"), order_third(label="y")
     kinds = {
-        kind.name: find_repeatability(replace(order, kind=kind), b"")
+        kind.name: repeats(replace(order if kind == order.kind else third, kind=kind))
         for kind in [version for kind in KINDS for version in kind.versions]
         if kind.name != "score"
     }
@@ -180,7 +185,13 @@ def test_which_kinds_can_give_another_vector(tmp_path):
             if name == "module":
                 pytest.importorskip("torch")
             order = order_study("score", model=f"models/{name}", allow_modules=[MODULE])
-            assert find_repeatability(order, order.attachment) is expected
+            assert repeats(order) is expected
+
+
+def order_third(**options):
+    """The last version whose rounds are ordinary sums."""
+    order = order_study("fedavg", **options)
+    return order_earlier(order, replace(order.kind, version=3), "", lambda _: None)
 
 
 async def start_averaging(sites, rows, **options):  # noqa: F811
@@ -193,7 +204,7 @@ async def start_averaging(sites, rows, **options):  # noqa: F811
 @pytest.mark.skipif(not find_spec("torch"), reason="needs the extra `torch`")
 async def test_a_module_survives_a_restart_and_ends_with_a_restore(sites, monkeypatch):  # noqa: F811
     start = await start_averaging(sites, bars, consent=replace(CONSENT, modules=frozenset({CNN})))
-    order = order_study("fedavg", label="y", module=CNN, rounds=3, epochs=1)
+    order = order_third(label="y", module=CNN, rounds=3, epochs=1)
     await sites.halt(id := await submit_order(sites, order), 2)
     await start()
     sent = await restore_after_upload(sites, id, MODULE_STEP, start, monkeypatch)
@@ -210,7 +221,7 @@ async def test_a_plain_network_sends_the_same_bytes_after_a_restore(sites, monke
 
     monkeypatch.setattr(TrainNetwork, "train", count)
     start = await start_averaging(sites, patients)
-    id = await submit_order(sites, order_study("fedavg", label="ill", hidden=[8], rounds=4))
+    id = await submit_order(sites, order_third(label="ill", hidden=[8], rounds=4))
     sent = await restore_after_upload(sites, id, PLAIN_STEP, start, monkeypatch)
     assert await sites.ending(id) is StudyStatus.DONE
     first, second = sent[PLAIN_STEP]

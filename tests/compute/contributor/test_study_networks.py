@@ -11,7 +11,7 @@ from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.studies import attending
 from compute.contributor.studies.journal import read_study_key
 from compute.sdk import study_folder
-from compute.sdk.studies import order_study, submit_study
+from compute.sdk.studies import order_earlier, order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.studies.evidence import check_study, prove_study
 from compute.verify.study import verify_study
@@ -41,8 +41,10 @@ from tests.rpc.world import ALICE
 from tests.studies.trained import patients
 
 
-async def submit(sites, **options):  # noqa: F811
+async def submit(sites, version=4, **options):  # noqa: F811
     ids, order = [], order_study("fedavg", label="ill", **options)
+    if version != order.kind.version:
+        order = order_earlier(order, replace(order.kind, version=version), "", lambda _: None)
 
     async def send():
         ids.append(await submit_study(sites.client, ALICE, order, SITES))
@@ -66,7 +68,7 @@ async def test_messages_and_a_result_above_four_mebibytes_arrive(remote, monkeyp
     for site, file in enumerate(sites.files):
         patients(60, site).to_csv(file, index=False)
         await sites.start(site, studies=replace(ALL, rules=replace(RULES, allows_averaging=True)))
-    id = await submit(sites, hidden=[1200, 1200], rounds=1, epochs=1)
+    id = await submit(sites, 3, hidden=[1200, 1200], rounds=1, epochs=1)
     assert await sites.ending(id) is StudyStatus.DONE
     folder = sites.rig.folder / "model"
     await save_study(sites.client, id, ALICE, folder, with_steps=True)

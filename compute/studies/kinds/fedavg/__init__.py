@@ -1,4 +1,5 @@
 """A neural network by federated averaging.
 
-Read `options`, `settings`, `inputs`, `planned`, `network`, `algorithm` and `report`, in this order.
+Read `options`, `settings`, `inputs`, `planned`, `network`, `stages`, `start`, `rounds`,
+`algorithm`, `report` and `unfinished`, in this order.
 """

@@ -1,9 +1,113 @@
 """A neural network by federated averaging: an MLP, a PyTorch module, or LoRA on an encoder."""
 
-from dataclasses import replace
-from typing import Final
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final, cast
 
+from compute.exact.quantize import Int32s, quantize
+from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, together
 from compute.studies.kinds.fedavg import algorithm_v3
+from compute.studies.kinds.fedavg.network import JointNetwork
+from compute.studies.kinds.fedavg.options import NetworkOptions
+from compute.studies.kinds.fedavg.planned import PARAMETERS_MAX, PlannedNetworkV4
+from compute.studies.kinds.fedavg.rounds import NetworkTraining, WeightArrays
+from compute.studies.kinds.fedavg.settings import SCAFFOLD, NetworkSettingsV4, make_settings_v4
+from compute.studies.kinds.fedavg.stages import prepare_network, score_network
+from compute.studies.kinds.fedavg.start import attach_start, find_start
+from compute.studies.result import Figure, StudyResult
+from compute.studies.ring import SumLayout
+from compute.studies.rounds.optimizers import JointMomentum
+from compute.studies.rounds.training import RoundPlan, run_rounds
+from compute.studies.rows import SiteRows
+from compute.studies.rules import DisclosureRules
+from p2p_aios.types.model import is_exact
 from p2p_aios.types.studies import StudyKind
 
-ALGORITHM: Final = replace(algorithm_v3.ALGORITHM, kind=StudyKind("fedavg", 4))
+STEPS_MAX: Final = 100
+"""Before and after the rounds."""
+PLANNED_ROUNDS_MAX: Final = 100
+"""The sites plan no more, unless the submitter asks."""
+_STARTED: Final = (
+    "The submitter chose the first weights (--start-from). If these have learned from rows that "
+    "are now held back, as after another --seed, the scores are too good."
+)
+
+
+def conduct(settings: NetworkSettingsV4, study: StudyFacts) -> Asking[StudyResult]:
+    network = yield from prepare_network(settings, study)
+    first = yield from find_start(network, settings.start_bytes)
+    if settings.start_bytes:
+        study.warnings.append(_STARTED)
+    steps = cast(PlannedNetworkV4, network.planned).steps
+    optimizer = JointMomentum(settings.joint_momentum, is_nesterov=settings.is_corrected)
+    training = NetworkTraining(
+        network, study, WeightArrays(network.family), first, optimizer, steps
+    )
+    outcome = yield from run_rounds(training)
+    trained = training.keep_best(outcome)
+    checks = [] if is_exact(network.planned.spec) else [ask(TryModule(network, trained.parameters))]
+    result: StudyResult = (yield from together(score_network(network, trained, study), *checks))[0]
+    facts: dict[str, Figure] = {"server_momentum": settings.joint_momentum}
+    if steps:
+        facts |= {"optimizer": SCAFFOLD, "epochs": None, "local_steps": steps}
+    absences = outcome.list_absences(study.sites)
+    tables = {"absences": absences} if absences.rows else {}
+    return result.joined(StudyResult(tables, facts, outcome.warnings))
+
+
+@dataclass(frozen=True, slots=True)
+class TryModule:
+    """A site refuses a module that returns NaN, also where the rules allow no scores."""
+
+    TAG = "TryModule"
+
+    network: JointNetwork = field(compare=False)
+    parameters: Int32s = field(compare=False, repr=False)
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((1, 8),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        with self.network.opened(rows) as family:
+            for part in self.network.held_parts(rows):
+                family.outputs(self.parameters, quantize(part.x))
+        return [0]
+
+
+def _settle(options: NetworkOptions) -> NetworkSettingsV4 | tuple[NetworkSettingsV4, bytes]:
+    settings = make_settings_v4(options)
+    if options.start_from is None:
+        return settings
+    return attach_start(settings, Path(options.start_from))
+
+
+def _discloses(settings: NetworkSettingsV4, rules: DisclosureRules) -> str:
+    said = algorithm_v3.ALGORITHM.discloses(settings, rules)
+    if not rules.allows_averaging:
+        return said
+    said += (
+        " The submitter sees the loss after each round, and gets the latest model if the study "
+        "ends early."
+    )
+    if settings.start_bytes:
+        said += " The submitter has chosen the first weights, which can make updates show more."
+    return said
+
+
+def _plan_rounds(settings: NetworkSettingsV4) -> RoundPlan:
+    """Only the sites know the inputs, and with them the size of the model."""
+    return RoundPlan(settings.rounds or PLANNED_ROUNDS_MAX, PARAMETERS_MAX)
+
+
+ALGORITHM: Final = replace(
+    cast(Algorithm[NetworkSettingsV4], algorithm_v3.ALGORITHM),
+    kind=StudyKind("fedavg", 4),
+    settings=NetworkSettingsV4,
+    settle=_settle,
+    conduct=conduct,
+    steps_max=STEPS_MAX,
+    discloses=_discloses,
+    usual_steps=lambda _: 25,
+    plan_rounds=_plan_rounds,
+)
