@@ -20,7 +20,7 @@ from compute.studies.cohort import read_cohort
 from compute.studies.course import StudyCourse
 from compute.studies.registry import find_algorithm
 from compute.studies.ring import layout_bytes
-from compute.studies.rows import SiteRows
+from compute.studies.rows import RowNeeds, SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.settings import read_settings
 from compute.studies.training.outcome import unpack_outcome
@@ -88,15 +88,24 @@ def open_course(
     """conduct: in place of the algorithm's own."""
     order = order_study("train-private" if "epsilon" in options else "train", **options)
     algorithm, names = find_algorithm(order.kind), tuple(map(str, range(len(frames))))
-    settings, sites = read_settings(algorithm.settings, order.settings), []
-    with TemporaryDirectory(prefix="aios-bench-") as folder:
-        for name, frame in zip(names, frames, strict=True):
-            frame.to_parquet(path := Path(folder, f"{name}.parquet"), index=False)
-            source = DataOrigin(path, TableUse(), ""), generate_key(), order.needs, read_cohort("")
-            snapshot = take_snapshot(Path(folder, name), *source, UsedRows(Path(folder, "used")))
-            sites.append(replace(snapshot.rows(), attachment=order.attachment))
+    settings = read_settings(algorithm.settings, order.settings)
+    with open_rows(frames, order.needs) as read:
+        sites = [replace(rows, attachment=order.attachment) for rows in read]
         algorithm = replace(algorithm, conduct=conduct or algorithm.conduct)
         yield StudyCourse(algorithm, settings, names, (RULES,) * len(names), bytes(32)), sites
+
+
+@contextmanager
+def open_rows(frames: Sequence[Any], needs: RowNeeds) -> Iterator[list[SiteRows]]:
+    """Read each data frame as a site would."""
+    sites = []
+    with TemporaryDirectory(prefix="aios-bench-") as folder:
+        for name, frame in enumerate(frames):
+            frame.to_parquet(path := Path(folder, f"{name}.parquet"), index=False)
+            source = DataOrigin(path, TableUse(), ""), generate_key(), needs, read_cohort("")
+            used = UsedRows(Path(folder, "used"))
+            sites.append(take_snapshot(Path(folder, str(name)), *source, used).rows())
+        yield sites
 
 
 def predict_by_xgboost(tables: DividedTable, rows: Any) -> Float64s:
