@@ -1,7 +1,8 @@
-"""What `host` does in the environment of an app. Of AIOS, it imports only `array_files`.
+"""What `compute.flower.host` does in an app's environment. Of AIOS, it needs only the array files.
 
-`client` calls the ClientApp. `server` runs the ServerApp until it starts its strategy, and `plans`
-notes what that would send: with `subclasses`, `own_loop` and `rehearsal` for an app's own strategy.
+Read in this order: `answers`, `records` and `configs` (formats); `client` (calls the ClientApp);
+`server` with `later_code` (runs the ServerApp until it starts its strategy); `plans` (notes what
+that would send); `subclasses`, `own_loop`, `rehearsal` and `made_up` (for an app's own strategy).
 
 AIOS imports formats from here, so Flower is imported only when it is needed. The app's Python may
 be as old as 3.10.

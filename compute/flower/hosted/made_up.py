@@ -2,12 +2,16 @@
 
 import copy
 from collections.abc import Callable, Mapping, Sequence
+from itertools import count
 from types import SimpleNamespace
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
+from compute.flower.hosted.answers import refuse
 from compute.flower.hosted.later_code import IdleGrid
 from compute.flower.hosted.records import NUMPY
 from compute.flower.hosted.server import StartedStrategy
+
+LOOKS_MAX: Final = 8
 
 Fingerprint = list[tuple[str, bytes]]
 """The names and bytes of arrays. They are shared, so that a comparison mostly costs nothing."""
@@ -30,12 +34,21 @@ def fingerprint(record: Any) -> Fingerprint:
     return [(name, array.data) for name, array in record.items()]
 
 
+def make_manager() -> Any:
+    """Make an empty ClientManager that never waits for more clients."""
+    from flwr.server import SimpleClientManager
+
+    manager = SimpleClientManager()
+    manager.wait_for = lambda *_, **__: False
+    return manager
+
+
 class MessageTalk:
     def __init__(self, strategy: Any, started: StartedStrategy, sites: int) -> None:
         from flwr.app import ConfigRecord
 
         self._keys = strategy.arrayrecord_key, strategy.configrecord_key
-        self._weight_key, self._grid = strategy.weighted_by_key, IdleGrid(sites)
+        self._weight_key, self._sites = strategy.weighted_by_key, sites
         # As in Flower's loop, all rounds get the same records, so that a change stays.
         configs = copy.deepcopy((started.train_config, started.evaluate_config))
         train, evaluate = (it or ConfigRecord() for it in configs)
@@ -45,7 +58,8 @@ class MessageTalk:
     def configure(
         self, method: Callable[..., Any], phase: str, number: int, weights: Any
     ) -> list[SentMessage]:
-        messages = method(number, _copy_record(weights), self._configs[phase], self._grid)
+        grid = _make_grid(self._sites)
+        messages = method(number, _copy_record(weights), self._configs[phase], grid)
         self._asked = sorted(messages, key=lambda message: message.metadata.dst_node_id)
         sent = []
         for message in self._asked:
@@ -92,10 +106,8 @@ class MessageTalk:
 
 class LegacyTalk:
     def __init__(self, strategy: Any, started: StartedStrategy, sites: int) -> None:
-        from flwr.server import SimpleClientManager
-
         del strategy, started
-        self._manager = SimpleClientManager()
+        self._manager = make_manager()
         self._clients = [_MadeClient(cid=str(it + 2), node_id=it + 2) for it in range(sites)]
         for client in self._clients:
             self._manager.register(client)
@@ -141,6 +153,20 @@ class _MadeClient(SimpleNamespace):
 
     def __hash__(self) -> int:  # type: ignore[override]
         return int(self.node_id)
+
+
+def _make_grid(sites: int) -> IdleGrid:
+    """Make a Grid for one call. Flower would wait for missing nodes without an end."""
+    grid, looks = IdleGrid(sites), count()
+    nodes = range(2, sites + 2)
+
+    def list_nodes() -> list[int]:
+        if next(looks) > sites + LOOKS_MAX:
+            refuse(f"a strategy that waits for more than the {sites} sites")
+        return [*nodes]
+
+    grid.get_node_ids = list_nodes
+    return grid
 
 
 def _copy_record(record: Any) -> Any:

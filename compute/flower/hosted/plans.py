@@ -10,6 +10,7 @@ from compute.flower.hosted.answers import refuse
 from compute.flower.hosted.client import LEGACY_API, ClientHost
 from compute.flower.hosted.configs import RoundConfigs, make_schedule, write_messages
 from compute.flower.hosted.later_code import find_skipped
+from compute.flower.hosted.made_up import make_manager
 from compute.flower.hosted.rehearsal import rehearse
 from compute.flower.hosted.server import StartedStrategy, is_own, run_server
 
@@ -143,11 +144,9 @@ def _list_configs(started: StartedStrategy, rounds: int) -> tuple[RoundConfigs, 
 
 
 def _find_start(started: StartedStrategy, client: ClientHost) -> records.NamedArrays:
-    from flwr.server import SimpleClientManager
-
     if not started.is_legacy:
         return records.arrays_of(started.arrays)
-    parameters = started.strategy.initialize_parameters(SimpleClientManager())
+    parameters = started.strategy.initialize_parameters(make_manager())
     if parameters is None:
         return client.ask_parameters()
     return {str(place): records.view_array(data) for place, data in enumerate(parameters.tensors)}

@@ -189,6 +189,11 @@ def test_a_subclass_that_trains_otherwise_is_refused_by_name(tmp_path, method, w
         settle(tmp_path, subclass(method, "FedAdam"))
 
 
+def test_a_subclass_that_waits_for_more_nodes_is_refused(tmp_path):
+    with pytest.raises(Invalid, match=r"flower_unsupported: .* more than the 3 sites"):
+        settle(tmp_path, subclass(f"{CONFIGURE}while len(grid.get_node_ids()) < 9: pass"))
+
+
 def test_a_start_that_wraps_that_of_flower_runs(tmp_path):
     method = "start(self, *given, train_config):\n        "
     method += "return super().start(*given, train_config=ConfigRecord({'lr': 7}))"
@@ -241,6 +246,7 @@ def test_a_subclass_of_the_old_api_may_save_and_configure(tmp_path):
             "[(it, FitIns(parameters, {'id': it.cid})) for it in client_manager.sample(3)]",
             "different configs",
         ),
+        ("configure_fit(self, client_manager, **_): return client_manager.sample(9)", "each site"),
         ("evaluate(self, *_): self.proximal_mu += 1", "sets self.proximal_mu"),
     ],
 )

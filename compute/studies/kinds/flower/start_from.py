@@ -1,5 +1,6 @@
 """`--start-from`: earlier weights take the place of the app's own start weights."""
 
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -23,7 +24,7 @@ class EarlierWeights:
 
 def open_earlier(place: Path) -> EarlierWeights:
     """place: a result's folder, or a safetensors file. Raises Invalid(`flower_start_unfit`)."""
-    place = place.expanduser()
+    place = Path(os.path.expanduser(place))
     try:
         path = place / WEIGHTS_FILE if place.is_dir() else place
         if not path.is_file():
