@@ -30,6 +30,8 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
         names -= files.ADAPTED_NAMES
     elif manifest.is_training_folder:
         names -= files.TRAINING_NAMES
+    elif manifest.is_last_round:
+        raise _taken(folder, "has the last round of a study; choose a new name")
     elif manifest.is_study_folder:
         raise _taken(folder, "has the signed result of a study; choose a new name")
     if names - files.OWN_NAMES:

@@ -165,6 +165,7 @@ def test_sites_that_plan_different_networks_stop(monkeypatch):
         ({"model": "mlp", "optimizer": "lion"}, "--optimizer takes sgd, adam or scaffold"),
         ({"model": "mlp", "optimizer": "scaffold", "momentum": 0.9}, "--momentum is only"),
         ({"module": CNN, "function": "a:b", "optimizer": "scaffold"}, "--function trains"),
+        ({"start_from": 7}, "--start-from takes the folder"),
         ({"model": "mlp", "rate": 0}, "--rate"),
         ({"model": "mlp", "server_momentum": 1}, "--server-momentum"),
         ({"model": "mlp", "server_momentum": float("nan")}, "--server-momentum"),

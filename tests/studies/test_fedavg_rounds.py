@@ -102,6 +102,8 @@ def test_the_corrections_of_all_sites_add_up_to_zero(monkeypatch):
         ({"optimizer": "scaffold", "rate": 0.1, "rounds": 2, "server_momentum": 0}, True, 0),
         ({"server_momentum": 0.5}, False, 0.5),
         *(({name: 1}, False, 0) for name in ("rate", "epochs", "weight_decay")),
+        ({"module": CNN}, True, 0.8),
+        ({"module": CNN, "function": "a:b"}, False, 0),
         ({"rounds": 19}, False, 0),
         ({"momentum": 0.9}, False, 0),
         ({"optimizer": "adam"}, False, 0),

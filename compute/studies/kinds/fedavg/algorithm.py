@@ -1,5 +1,6 @@
 """A neural network by federated averaging: an MLP, a PyTorch module, or LoRA on an encoder."""
 
+import os
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, cast
@@ -20,6 +21,7 @@ from compute.studies.rounds.optimizers import JointMomentum
 from compute.studies.rounds.training import RoundPlan, run_rounds
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
+from p2p_aios.errors import Invalid
 from p2p_aios.types.model import is_exact
 from p2p_aios.types.studies import StudyKind
 
@@ -52,7 +54,7 @@ def conduct(settings: NetworkSettingsV4, study: StudyFacts) -> Asking[StudyResul
         facts |= {"optimizer": SCAFFOLD, "epochs": None, "local_steps": steps}
     absences = outcome.list_absences(study.sites)
     tables = {"absences": absences} if absences.rows else {}
-    return result.joined(StudyResult(tables, facts, outcome.warnings))
+    return result.joined(StudyResult(tables, facts))
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +81,8 @@ def _settle(options: NetworkOptions) -> NetworkSettingsV4 | tuple[NetworkSetting
     settings = make_settings_v4(options)
     if options.start_from is None:
         return settings
+    if not isinstance(options.start_from, str | os.PathLike):
+        raise Invalid("wish_malformed", "--start-from takes the folder of a model")
     return attach_start(settings, Path(options.start_from))
 
 

@@ -106,13 +106,16 @@ class NetworkSettingsV4(NetworkSettings):
 
     @property
     def is_corrected(self) -> bool:
-        """Whether the sites use SCAFFOLD. By default they do, unless an option would then change
-        its meaning."""
+        """Whether the sites use SCAFFOLD.
+
+        It is the default for an MLP and a module, unless an option would change its meaning.
+        """
         if self.optimizer:
             return self.optimizer == SCAFFOLD
         own = (self.rate, self.momentum, self.weight_decay, self.epochs, self.server_momentum)
         has_rounds = self.rounds is None or self.rounds >= SCAFFOLD_ROUNDS_MIN
-        return self.model == "mlp" and has_rounds and all(value is None for value in own)
+        is_usual = not (self.base or self.function)
+        return is_usual and has_rounds and all(value is None for value in own)
 
     @property
     def joint_momentum(self) -> float:

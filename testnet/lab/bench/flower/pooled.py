@@ -72,21 +72,25 @@ def measure_pooled(
 
 
 def compare_trainings(work: Work, seed: int) -> dict[str, float]:
-    """Pooled training takes as many steps as all sites together: by Adam, and as they do."""
+    """Pooled training goes through as many rows as all sites together.
+
+    It does so once by Adam, and once by the study's own rule, with the batches of all sites as one.
+    """
     import pandas as pd
 
     joint = train_network(work, seed=seed)
     facts: Any = joint.facts
-    steps = facts["local_steps"] * facts["rounds"] * len(work.sites)
-    passes = steps * facts["batch"] / (facts["rows"] - facts["held_rows"])
+    batch, together = facts["batch"] * len(work.sites), replace(work, sites=[pd.concat(work.sites)])
+    passes = facts["rounds"] * facts["local_steps"] * batch / (facts["rows"] - facts["held_rows"])
     epochs = math.ceil(passes / POOLED_ROUNDS)
-    options = {"epochs": epochs, "rounds": round(passes / epochs), "batch": facts["batch"]}
-    same = {"rate": facts["rate"], "weight_decay": facts["weight_decay"]}
-    together = replace(work, sites=[pd.concat(work.sites)])
+    pooled = partial(
+        train_network, together, seed=seed, epochs=epochs, rounds=round(passes / epochs)
+    )
+    rule = {name: facts[name] for name in ("optimizer", "rate", "weight_decay")}
     results = {
         "study": joint,
-        "pooled_adam": train_network(together, seed=seed, optimizer="adam", patience=0, **options),
-        "pooled_sgd": train_network(together, seed=seed, optimizer="scaffold", **options, **same),
+        "pooled_adam": pooled(optimizer="adam", batch=facts["batch"], patience=0),
+        "pooled_sgd": pooled(batch=batch, **rule),
         "version_3": train_network(work, 3, seed=seed),
     }
     scores = {way: score_network(work, result) for way, result in results.items()}
