@@ -19,9 +19,7 @@ pytestmark = [
 def test_a_reader_of_the_manual_trains_a_pytorch_module(tmp_path: Path) -> None:
     first_files = steps_of("reference/tasks.md", "Rows that are numbers already")
     try:
-        follow(
-            tmp_path, *first_files, *steps_of("reference/tasks.md", "A module without a recipe")
-        )
+        follow(tmp_path, *first_files, *steps_of("reference/tasks.md", "A module without a recipe"))
         aios = aios_at(tmp_path, NETWORK)
         (task,) = aios("learn", "list")
         assert task["is_finished"]
