@@ -10,6 +10,7 @@ import typer
 from testnet.lab.bench.api import (
     BatchBenchPart,
     FitPart,
+    FlowerPart,
     ImagesPart,
     PrivatePart,
     StudyPart,
@@ -90,6 +91,17 @@ def _check_batch_data(given: Mapping[str, Any]) -> None:
         raise typer.BadParameter("only `--part scale` runs without it", param_hint="--data")
     if BatchBenchPart.ONNX in given.get("part", ()):
         _having("--data", "onnx")(given["data"])
+
+
+def _check_flower_data(given: Mapping[str, Any]) -> None:
+    needs = {
+        FlowerPart.DIGITS: ("mnist",),
+        FlowerPart.POOLED: ("mnist", "sites", "adult", "wine-quality", "penguins"),
+    }
+    for part in given.get("part", [FlowerPart.DIGITS]):
+        if part in needs and "data" not in given:
+            raise typer.BadParameter(f"the part `{part}` needs it", param_hint="--data")
+        _having("--data", *needs.get(part, ()))(given.get("data"))
 
 
 _SECONDS: Final = _option("seconds", float, "Length of the measurement.", min=1)
@@ -208,8 +220,11 @@ BENCHES: Final = {
     "flower": Bench(
         "flower.parts",
         "a Flower app in a study, beside Flower's own deployment",
-        _data("Has the folder mnist.", "mnist"),
+        _option("data", Path, "Has mnist for `digits`; for `pooled` also the tables of `train`."),
+        _option("part", list[FlowerPart], "Default: digits. Repeat it for several."),
+        _option("small", bool, "Tiny sizes for the parts without data, to try them out.", False),
         _ENVIRONMENTS,
+        check=_check_flower_data,
     ),
     "membership": Bench(
         "network.membership",

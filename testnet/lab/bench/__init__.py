@@ -64,6 +64,17 @@ class ImagesPart(StrEnum):
     MEMORY = "memory"
 
 
+class FlowerPart(StrEnum):
+    """What `aios bench flower` can measure."""
+
+    DIGITS = "digits"
+    TRAFFIC = "traffic"
+    TIME = "time"
+    MEMORY = "memory"
+    ENDURANCE = "endurance"
+    POOLED = "pooled"
+
+
 class BatchBenchPart(StrEnum):
     """What `aios bench batch` can measure."""
 

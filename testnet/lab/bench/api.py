@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from testnet.lab.bench import (
     BatchBenchPart,
     FitPart,
+    FlowerPart,
     ImagesPart,
     PrivatePart,
     StudyPart,

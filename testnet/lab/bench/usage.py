@@ -74,6 +74,15 @@ def family_usage(pid: int) -> FamilyUsage:
     return FamilyUsage(at_s, cpu_s, memory_mb)
 
 
+def family_cpu_s(pid: int) -> float:
+    """Processor time of a process and its descendants, with all for which they have waited."""
+    cpu_s = 0.0
+    for member in (pid, *descendants_of(pid)):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            cpu_s += _cpu_s(member, with_ended=True)
+    return cpu_s
+
+
 @contextmanager
 def watch_family(pid: int) -> Iterator[Callable[[], float]]:
     """Yields a function that gives the processor time of a process and all its descendants so far.
@@ -107,11 +116,11 @@ def _proportional_mb(pid: int) -> float:
     return next((int(line.split()[1]) / 1024 for line in lines if line.startswith("Pss:")), 0.0)
 
 
-def _cpu_s(pid: int) -> float:
+def _cpu_s(pid: int, *, with_ended: bool = False) -> float:
     # The command's name may hold spaces and parentheses; what counts follows the last one.
     fields = (_PROC / str(pid) / "stat").read_text(errors="replace").rpartition(")")[2].split()
-    user_ticks, system_ticks = fields[11:13]
-    return (int(user_ticks) + int(system_ticks)) / _TICKS_PER_S
+    own_ticks, ended_ticks = fields[11:13], fields[13:15]
+    return sum(map(int, own_ticks + ended_ticks if with_ended else own_ticks)) / _TICKS_PER_S
 
 
 def _rss_mb(pid: int) -> float:

@@ -1,1 +1,1 @@
-"""One Flower app in a study, and in Flower's own deployment."""
+"""Training in rounds: beside Flower's own deployment, under faults, and beside pooled rows."""
