@@ -18,7 +18,6 @@ from compute.studies.folder import presenting, write_tables
 from compute.studies.registry import find_algorithm, find_kind, read_asked
 from compute.studies.result import decode_result
 from compute.studies.rounds.last_round import LAST_ROUND_FILE, LastRound, gives_last_round
-from compute.studies.rounds.parcels import WEIGHTS_FILE
 from compute.studies.rounds.transfer import RoundSlot
 from compute.studies.sealing import result_secret
 from p2p_aios.crypto.keys import KeyPair
@@ -111,7 +110,7 @@ async def save_kept_round(client: Client, journal: StudyJournal, folder: Path) -
     why = ending.message if ending else ""
     with _writing(chain_id, view, last, None, folder, why) as weights:
         weights.touch(0o600)
-        last.parcel.check(shutil.copyfile(journal.kept_file(WEIGHTS_FILE), weights))
+        last.parcel.check(shutil.copyfile(journal.weights_file, weights))
     return _describe_saved(last, folder)
 
 

@@ -253,7 +253,7 @@ async def submit_study(
     spec = _draft(order, sites, blocks, budget, quorum, patience)
     await check_columns(client, spec, order.needs)
     if order.start is not None:
-        await check_room(client, order.start, len(sites))
+        await check_room(client, order.start, len(sites), quorum)
     if order.attachment:
         keys = [await _offer_key(client, site) for site in sites]
         box = seal_box(key.address + order.attachment, keys, secrets.token_bytes(32))

@@ -16,6 +16,7 @@ from compute.studies.sealing import SHARED_REASON, open_reason, result_secret
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies import queries
+from p2p_aios.ledger.studies.closing import list_awaited
 from p2p_aios.ledger.studies.queries import StudyView
 from p2p_aios.progress import ProgressEvent, ProgressListener, describe_duration, ignore_progress
 from p2p_aios.sdk.client import Client
@@ -151,7 +152,8 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent
     status, step = view.record.status, view.record.step
     figures = {"status": status.name.lower(), "step": step}
     text = f"step {step + 1}" if status is StudyStatus.RUNNING else status.name.lower()
-    if status is StudyStatus.RUNNING and (usual := _usual_steps(view.agreement.spec)):
+    has_usual = status is StudyStatus.RUNNING and not view.record.kept_from  # Before any rounds.
+    if has_usual and (usual := _usual_steps(view.agreement.spec)):
         figures["steps_usual"] = usual
         text += f" of usually up to {usual}" if step < usual else " (more than usual)"
     if not is_late:
@@ -188,8 +190,8 @@ def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | Non
     if record.status is StudyStatus.DISAGREED:
         return Invalid("study_disagreed", f"the sites have disagreed in step {record.step + 1}")
     if record.status is StudyStatus.EXPIRED:
-        parts = record.messages if all(view.agreement.joins) else view.agreement.joins
-        late = [site.name for site, part in zip(spec.sites, parts, strict=True) if part is None]
+        places = [place for place, join in enumerate(view.agreement.joins) if join is None]
+        late = [spec.sites[place].name for place in places or list_awaited(record)]
         return Invalid("study_expired", f"the deadline passed while waiting for {listed(late)}")
     if record.stop is None:
         return None

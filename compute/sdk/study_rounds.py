@@ -49,9 +49,9 @@ def check_quorum(kind: StudyKind, sites: int, quorum: int, wait_s: float | None)
         raise Invalid("wish_malformed", why)
 
 
-async def check_room(client: Client, start: StartFile, sites: int) -> None:
+async def check_room(client: Client, start: StartFile, sites: int, quorum: int) -> None:
     """Each site asks its own node, too. Raises Invalid(`study_too_large`)."""
-    needed = count_node_bytes(start.parcel.size, sites)
+    needed = start.parcel.size + count_node_bytes(start.parcel.size, sites, quorum)
     if (free := (await client.round_store.room()).free_bytes) < needed:
         why = (
             f"with {sites} sites, the model needs {-(-needed >> 20):,} MiB on the node, which has "

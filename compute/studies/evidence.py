@@ -1,10 +1,13 @@
 """What ties a result to a chain: result → salted commitment → the sites' signatures → the
 record."""
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from compute.export.record_proofs import CertifiedState, ModelProofs, check_records, prove_records
+from compute.studies.protocol import agreed_rules, are_joins_signed
+from compute.studies.rounds.terms import agreed_quorum
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import address_of, is_signed
@@ -94,6 +97,8 @@ def check_study(proofs: ModelProofs, study: StudyId) -> ProvenStudy:
         steps = tuple(_present(block.state.get(STUDY_STEPS, key)) for key in keys)
     else:
         steps = tuple(replace(step, height=Height(0)) for step in proofs.steps)
+    if any(step.absent for step in steps):
+        _check_absences_allowed(block.header.chain_id, study, agreement)
     transcript = first_transcript(agreement)
     for number, step in enumerate(steps):
         _check_roster(agreement.spec, step, number)
@@ -114,6 +119,15 @@ async def _fetch_steps(client: Client, record: StudyRecord) -> list[StudyStep]:
     for first in range(0, record.step, STEPS_MAX):
         steps += await client.request(list_steps.name, StudySteps, id=record.id.hex(), first=first)
     return steps[: record.step]
+
+
+def _check_absences_allowed(chain_id: Hash, study: StudyId, agreement: StudyAgreement) -> None:
+    """A site that has not signed the result must have signed that others may finish without it."""
+    with suppress(Invalid):
+        is_genuine = are_joins_signed(chain_id, study, agreement)
+        if is_genuine and agreed_quorum(agreement.spec, agreed_rules(agreement)):
+            return
+    raise Invalid("study_unproven", "sites were absent, although not all of them had allowed that")
 
 
 def _check_roster(spec: SubmitStudy, step: StudyStep, number: int) -> None:

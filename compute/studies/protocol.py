@@ -87,6 +87,16 @@ def join_study(
     return replace(join, signature=key.sign_digest(_join_digest(chain_id, join)))
 
 
+def are_joins_signed(chain_id: Hash, study: StudyId, agreement: StudyAgreement) -> bool:
+    """Whether each site has signed its keys and its rules for this study."""
+    return len(agreement.joins) == len(agreement.spec.sites) and all(
+        join is not None
+        and (join.study, address_of(join.signer)) == (study, site.address)
+        and is_signed(join.signer, _join_digest(chain_id, join), join.signature)
+        for site, join in zip(agreement.spec.sites, agreement.joins, strict=True)
+    )
+
+
 def agreed_rules(agreement: StudyAgreement) -> tuple[DisclosureRules, ...]:
     return tuple(read_settings(DisclosureRules, join.rules) for join in _joins(agreement))
 
@@ -170,12 +180,8 @@ class StudyMember:
         self, chain_id: Hash, study: StudyId, agreement: StudyAgreement, key: KeyPair, secret: bytes
     ) -> None:
         """Raises Invalid(`order_unsigned`): not even all validators can slip in a key."""
-        for site, join in zip(agreement.spec.sites, _joins(agreement), strict=True):
-            is_own = (join.study, address_of(join.signer)) == (study, site.address)
-            if not is_own or not is_signed(
-                join.signer, _join_digest(chain_id, join), join.signature
-            ):
-                raise Invalid("order_unsigned", "a site has not signed its keys for this study")
+        if not are_joins_signed(chain_id, study, agreement):
+            raise Invalid("order_unsigned", "a site has not signed its keys for this study")
         self._chain_id, self._study, self._agreement = chain_id, study, agreement
         self._key, self._secret = key, secret
         self._sites = [site.address for site in agreement.spec.sites]

@@ -77,10 +77,7 @@ class StudyNetwork(LocalNetwork):
         """key_file: gets the study's key. Raises as `collect_study`."""
         cohort = drop_implied(order.cohort, lambda name: column_key(name) in self.columns)
         order = replace(order, cohort=cohort)
-        if key_file is not None and has_rounds(order.kind):
-            kind = replace(order.kind, version=find_kind(order.kind.name).with_rounds - 1)
-            why = f"--save-key needs all steps, which version {order.kind.version} does not keep"
-            order = studies.order_earlier(order, kind, why, self.tell)
+        order = order if key_file is None else _keeping_steps(order, self.tell)
         id = await studies.submit_study(self.client, self.key, order, self.sites)
         tell, with_steps = partial(_tell_own, self.tell), bool(key_file) or None
         try:
@@ -101,6 +98,15 @@ class StudyNetwork(LocalNetwork):
         return saved
 
 
+def _keeping_steps(order: StudyOrder, tell: ProgressListener) -> StudyOrder:
+    """Nodes drop rounds, so only an earlier version can be repeated with its key."""
+    if not has_rounds(order.kind):
+        return order
+    kind = replace(order.kind, version=find_kind(order.kind.name).with_rounds - 1)
+    why = f"--save-key needs all steps, which version {order.kind.version} does not keep"
+    return studies.order_earlier(order, kind, why, tell)
+
+
 def _tell_own(tell: ProgressListener, news: ProgressEvent) -> None:
     """Pass progress on without advice to approve: the user's own sites need no approval."""
     if news.event == "waiting":
@@ -117,6 +123,7 @@ def study_tables(
     if sites.keep is None and json.loads(order.settings).get("publishes"):
         why = "with files, --publish needs --keep: a model is published on the chain of its study"
         raise Invalid("wish_malformed", why)
+    order = order if key_file is None else _keeping_steps(order, tell)
 
     async def work(interruption: trio.CancelScope) -> SavedStudy | None:
         with interruption:

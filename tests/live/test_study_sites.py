@@ -35,19 +35,19 @@ pytestmark = pytest.mark.slow
 ANALYST, STRANGER, *KEYS = (generate_key() for _ in range(5))
 SITES = [StudySite(key.address, f"site-{site}") for site, key in enumerate(KEYS)]
 ORDER = order_study("regress", formula="y ~ x")
+TREES = "--allow-study=regress,train", "--allow-trees"
 TREES_STEP = 12
 """The sites have begun to grow trees."""
 
 
 class SiteProcess:
-    def __init__(self, root, place, nodes):
+    def __init__(self, root, place, nodes, rows=None, allowing=TREES):
         self.home, self.address = root / f"site-{place}", KEYS[place].address
         self.aios = AiosHere({"AIOS_HOME": str(self.home)})
         save_keystore(self.home / "keys" / "default.pem", KEYS[place], None)
-        rows_of(place).to_csv(self.home / "rows.csv", index=False)
+        (rows_of(place) if rows is None else rows).to_csv(self.home / "rows.csv", index=False)
         self.words = [
-            *("join", "--data", self.home / "rows.csv", "--allow-study", "regress,train"),
-            "--allow-trees",
+            *("join", "--data", self.home / "rows.csv", *allowing),
             *("--allow-submitter", format_address(ANALYST.address)),
             *(f"--partner={format_address(key.address)}" for key in KEYS),
             *(f"--rpc={node.url}" for node in (nodes[place + 1], nodes[0])),

@@ -3,6 +3,7 @@
 Today's node and three sites are real processes. In one run, `west` still has the release.
 """
 
+import shlex
 from contextlib import ExitStack, nullcontext
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import pytest
 import safetensors.numpy
 
 from tests.compute.flower.apps import needs_flower
+from tests.live.aios_here import AiosHere
 from tests.releases.averaged.sites import ARCHIVE, OPEN_STEP, RELEASES, STUDIES, running_site
 from tests.releases.old_program import share_release
 from tests.releases.packing import missing
@@ -59,7 +61,21 @@ def test_both_studies_end_as_their_twins(release, is_mixed, tmp_path, tmp_path_f
         for site in SITES:
             check = aios(site, "worker log --check")["check"]
             assert (check["is_complete"], check["studies"]["confirmed"]) == (True, 4), check
+        if is_mixed:
+            check_new_orders_fall_back()
         assert aios(FOUNDER, "db replay --config node/node.toml")["verdict"] == "same"
+
+
+def check_new_orders_fall_back() -> None:
+    """The chain has no rounds, and one site has none either."""
+    sites = " ".join(f"--site {site}" for site in SITES)
+    for name, version in (("mlp", 3), ("flower", 2)):
+        line = f"study {STUDIES[name]} {sites} --purpose 'A test' --quorum 2 --detach"
+        status, _, notes = AiosHere(network._home_of(RESEARCHER)).run(*shlex.split(line))
+        said = " ".join(notes.split())
+        assert status == 0, notes
+        assert f"This study uses version {version}, which has the earlier training" in said
+        assert "every round waits for all sites" in said
 
 
 def read_weights(folder: str) -> dict[str, list]:

@@ -10,6 +10,8 @@ from compute.export.record_proofs import ModelProofs
 from compute.studies import evidence
 from compute.studies.evidence import check_study, prove_study
 from compute.studies.folder import _signers
+from compute.studies.protocol import join_study
+from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.queries import GetStudy, get_study
@@ -18,19 +20,22 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.studies import RoundTerms, StepRole
 from p2p_aios.units import AIOS, ZERO_HASH
-from tests.ledger.studies.sites import answer, join, sign, submit
+from tests.ledger.studies.sites import answer, sign, submit
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, WORKER
 
 SITES = ALICE, BOB, WORKER
 STEPS = 260
+ALLOWING = DisclosureRules(allows_two_sites=True, absences_max=1)
 
 
-async def conduct_with_quorum(solo, steps):
+async def conduct_with_quorum(solo, steps, rules=ALLOWING):
     """The first site answers only the first step. Returns the id of the study, which is done."""
     await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES[1:]))
     id = await submit(solo, SITES, steps_max=steps, blocks=999, rounds=RoundTerms(1, 2, 1))
-    await solo.act(*((site, join(id)) for site in SITES))
+    await solo.act(
+        *((site, join_study(solo.chain_id, id, site, bytes(32), rules)) for site in SITES)
+    )
     for step in range(steps):
         present = SITES[1:] if step else SITES
         role = StepRole.ROLL_CALL
@@ -61,6 +66,13 @@ def test_an_absent_site_is_no_signer(proved):
     assert "site-0" in table.note.partition("without a signature")[2]
 
 
+async def test_a_result_without_a_site_needs_the_signed_consent_of_all():
+    async with serving() as served, Client(served.url) as client:
+        id = await conduct_with_quorum(served.backend, 3, replace(ALLOWING, absences_max=0))
+        with pytest.raises(Invalid, match="not all of them had allowed that"):
+            check_study(await prove_study(client, id), id)
+
+
 @pytest.mark.parametrize(
     "change",
     [
@@ -81,7 +93,7 @@ def test_a_changed_step_shows(proved, change):
 
 @pytest.mark.parametrize(
     ("quorum", "signatures", "why"),
-    [(0, 3, "fewer than 3 sites have answered step 1"), (2, 2, "site-2. has not signed")],
+    [(0, 3, "not all of them had allowed that"), (2, 2, "site-2. has not signed")],
 )
 def test_not_even_the_validators_can_leave_a_site_out(proved, monkeypatch, quorum, signatures, why):
     proven = check_study(*proved)

@@ -16,7 +16,7 @@ from compute.studies.rounds.member import Checkpoint, Phase, RoundKeys, RoundMem
 from compute.studies.rounds.optimizers import JointMomentum
 from compute.studies.rounds.progress import open_progress
 from compute.studies.rounds.state import RoundFolder
-from compute.studies.rounds.training import TRAINED, LocalReply, RoundMetric, Verdict
+from compute.studies.rounds.training import TRAINED, JudgedTurn, LocalReply, RoundMetric, Verdict
 from compute.studies.rows import SiteRows
 from compute.studies.sealing import box_key, decipher
 from p2p_aios.crypto.hashing import sha256
@@ -34,6 +34,8 @@ SPEC = SubmitStudy(
     NAMED, StudyKind("toy", 1), "", "", None, ZERO_HASH, box_key(RESULT_SECRET), 99, 99, 0
 )
 EVERYONE, OTHERS = (0, 1, 2, 3), (0, 1, 2)
+BEFORE = JudgedTurn(0, EVERYONE, Verdict())
+"""The very first roll call would wait for all sites."""
 
 
 def change_of(site):
@@ -44,7 +46,7 @@ def change_of(site):
 class Training:
     rounds = 2
     optimizer = JointMomentum()
-    layout = ()
+    layout = ((2, 40),)
     keeps_mean = ends_with_all = False
 
     @property
@@ -53,10 +55,11 @@ class Training:
 
     def work(self, rows, turn):
         write_arrays(turn.folder / TRAINED, {"weights": change_of(rows.site)})
-        return LocalReply(1, [])
+        return LocalReply(1, [1, 7], whole_only=1)
 
-    def judge(self, _earlier, number, _roster, _sums):
-        return Verdict([RoundMetric(number, "train", "x" * size, 0.5, 4) for size in (4, 900)])
+    def judge(self, _earlier, number, _roster, sums):
+        metrics = [RoundMetric(number, "train", "x" * size, 0.5, 4) for size in (4, 900)]
+        return Verdict(metrics, notes={"sums": sums})
 
 
 def masks_of(place, context, roster):
@@ -77,6 +80,7 @@ class Sites:
             public = ZERO_HASH, ZERO_HASH, SPEC, quorum, b"origin", place
             self.keys.append(RoundKeys(*public, SIGNERS[place], sha256(b"study"), *own))
             start = Checkpoint(2, ZERO_HASH, begin_rounds(Training(), folder))
+            start = replace(start, state=replace(start.state, turns=(BEFORE,)))
             self.members.append(RoundMember(self.keys[place], Training(), folder, start))
 
     def answer(self, places):
@@ -186,6 +190,14 @@ def test_a_roster_below_the_quorum_is_refused_in_each_step(tmp_path, quorum, ros
             sites.step()
         with pytest.raises(Invalid, match="roster_refused"):
             sites.close(sites.answer(EVERYONE), roster)
+
+
+def test_sums_that_would_show_an_absent_site_leave_only_with_all(tmp_path):
+    for roster, sums in ((EVERYONE, [4, 28]), (OTHERS, [3, 0])):
+        sites = Sites(tmp_path / str(len(roster)), 3)
+        sites.step(roster)
+        sites.step(roster)
+        assert sites.members[0].round._judged.verdict.notes == {"sums": sums}
 
 
 def test_no_site_can_be_added_to_a_roster(tmp_path):

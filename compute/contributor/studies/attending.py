@@ -17,7 +17,6 @@ from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.part import SitePart, StudyStopped
 from compute.contributor.studies.restoring import RestoreGuard, find_repeatability
 from compute.studies.protocol import privacy_of
-from compute.studies.rounds.parcels import WEIGHTS_FILE
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.codec.cid import cid_of
@@ -168,7 +167,7 @@ class AttendedStudy:
             visit.performer.log.record_action(answer.action, answer.message, more_bytes=size)
             if parcel is not None:
                 slot = open_slot(visit, self._id, RESULT_SLOT)
-                path = self._journal.kept_file(WEIGHTS_FILE)
+                path = self._journal.weights_file
                 await slot.put_parcel(parcel, path, part.place / len(record.sites))
             await visit.performer.upload(visit.client, answer.message, answer.cid)
             self._uploaded = answer.action
@@ -198,7 +197,7 @@ class AttendedStudy:
         self._note(visit, part)
 
     async def _check_grant(self, visit: NodeVisit, part: SitePart) -> None:
-        if (stored := part.start and part.start.stored) and not await self._may_read(visit, stored):
+        if not await has_grant(visit, self._holdings, part):
             part.decline("the grant of its data has ended")
 
     def _note(self, visit: NodeVisit, part: SitePart) -> None:
@@ -210,17 +209,6 @@ class AttendedStudy:
         if privacy := privacy_of(spec):  # Step 0 reads no rows.
             facts |= {"cost": privacy.cost if part.step else 0, "is_paid_once": True}
         visit.performer.log.note_data(self._id, None, part.data, **facts)
-
-    async def _may_read(self, visit: NodeVisit, stored: Cid) -> bool:
-        with visit.contact.patiently(FINDING_S):
-            map_ = await fetch_map(NodeStore(visit.client), stored)
-            try:
-                await find_key(visit.client, stored, map_, self._holdings.key)
-            except Invalid as fault:
-                if not fault.has(Trait.EARLY):
-                    raise
-                return False
-        return True
 
     async def _serve(self, visit: NodeVisit, part: SitePart, record: StudyRecord) -> None:
         """Upload what the node lacks: a site that has restarted needs the messages of all steps."""
@@ -241,6 +229,21 @@ class AttendedStudy:
 
     async def _call(self, part: SitePart, work: Callable[[], T]) -> T:
         return await self._holdings.in_turn(partial(part.attempt, work))
+
+
+async def has_grant(visit: NodeVisit, site: SiteHoldings, part: SitePart) -> bool:
+    """False if the rows are a dataset on the storage network that the site may no longer read."""
+    if part.start is None or (stored := part.start.stored) is None:
+        return True
+    with visit.contact.patiently(FINDING_S):
+        map_ = await fetch_map(NodeStore(visit.client), stored)
+        try:
+            await find_key(visit.client, stored, map_, site.key)
+        except Invalid as fault:
+            if not fault.has(Trait.EARLY):
+                raise
+            return False
+    return True
 
 
 async def _prove(visit: NodeVisit, table: Table[Record], key: bytes) -> Record:

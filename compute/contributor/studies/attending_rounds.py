@@ -16,7 +16,7 @@ from compute.contributor.studies.part import SitePart
 from compute.contributor.studies.rounds import HandedState, RoundAnswer, SiteRounds
 from compute.studies.registry import find_algorithm, read_asked
 from compute.studies.rounds.member import CALL_BYTES_MAX, Phase
-from compute.studies.rounds.parcels import Parcel
+from compute.studies.rounds.parcels import Parcel, ParcelDamaged
 from compute.studies.rounds.transfer import AT_ONCE, RoundSlot, gather
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait, Unavailable, require
@@ -27,7 +27,7 @@ from p2p_aios.types.studies import LeaveNote, NotePurpose, StudyId
 from p2p_aios.units import Cid
 
 HANDING_S: Final = 30.0
-"""One partner gives a returning site the state. After so long, the next one tries."""
+"""One partner gives a returning site the state. After so long, the next one does, too."""
 
 T = TypeVar("T")
 
@@ -48,13 +48,13 @@ class AttendedRounds:
         self._rounds: SiteRounds = require(part.rounds, "the rounds are due")
         self._place, self._has_room = part.place, False
         self._arriving: HandedState | None = None
-        self._asked: tuple[int, float] | None = None
-        """The step in which a site has asked for the state, and since when."""
+        self._hands_at: tuple[int, float] | None = None
+        """The step in which a site has asked for the state, and when to upload it next."""
         self._handed: LeaveNote | None = None
         self._uploaded: Action | None = None
 
     def change_node(self) -> None:
-        self._uploaded = self._handed = None
+        self._uploaded = self._hands_at = None
 
     async def follow(self, visit: NodeVisit, record: StudyRecord) -> LeaveNote | None:
         """Absorb all steps that have closed. Returns a note that is due before or instead."""
@@ -66,8 +66,8 @@ class AttendedRounds:
         # A site whose app fails must not make each round wait for it.
         is_missed = self._place in record.absent and record.messages[self._place] is None
         may_return = is_missed and not rounds.failures and not rounds.checkpoint.state.is_over
-        if may_return and not _note_of(record, self._place):
-            return self._ask(record, NotePurpose.RETURNED)
+        if may_return and (note := self._ask(record, NotePurpose.RETURNED)):
+            return note
         while not rounds.checkpoint.state.is_over:
             if rounds.member.phase is Phase.COMPLETE:
                 await self._run(partial(self._part.conclude, rounds.finish))
@@ -184,7 +184,7 @@ class AttendedRounds:
         return self._rounds.checkpoint.step < record.kept_from
 
     async def _catch_up(self, visit: NodeVisit, record: StudyRecord) -> bool:
-        """Take the state that a partner has left for the open roll call, if there is one."""
+        """Take the state that a partner has left, if there is one."""
         rounds = self._rounds
         if not rounds.keys.quorum:
             await self._fail(state_lost("the site's journal lacks a round that the chain shows"))
@@ -192,6 +192,7 @@ class AttendedRounds:
             self._arriving = await self._find_state(visit, record)
         if (handed := self._arriving) is None:
             return False
+        await self._run(partial(rounds.make_room, handed))
         for parcel in handed.parcels:
             await self._download(open_slot(visit, record.id, handed.checkpoint.step), parcel)
         self._arriving = None
@@ -199,36 +200,43 @@ class AttendedRounds:
         return True
 
     async def _find_state(self, visit: NodeVisit, record: StudyRecord) -> HandedState | None:
-        slot = open_slot(visit, record.id, record.step)
-        for cid in _list_states(record):
-            message = await slot.get(cid, ITEM_BYTES_MAX)
-            calls = await self._fetch(slot, record.messages, CALL_BYTES_MAX)
-            handed = await self._run(partial(self._rounds.open_state, message, calls))
-            if handed is not None and handed.checkpoint.step == record.step:
-                return handed
+        """A slow partner's state may be of the roll call that has closed last."""
+        for note in filter(None, record.notes):
+            is_kept = note.step in (record.step, record.kept_from)
+            if note.purpose is not NotePurpose.STATE or note.message is None or not is_kept:
+                continue
+            slot, cids = open_slot(visit, record.id, note.step), record.messages
+            with suppress(Invalid, Unavailable):  # Another partner may have left a better one.
+                if note.step < record.step:
+                    cids = await _prove_step(visit, record.id, note.step)
+                calls = await self._fetch(slot, cids, CALL_BYTES_MAX)
+                message = await slot.get(note.message, ITEM_BYTES_MAX)
+                handed = await self._run(partial(self._rounds.open_state, message, calls))
+                if handed is not None and handed.checkpoint.step == note.step:
+                    return handed
         return None
 
     async def _hand_over(self, visit: NodeVisit, record: StudyRecord) -> LeaveNote | None:
-        """Give the state to a site that has asked for it, during a roll call."""
-        is_asked = any(note and note.purpose is NotePurpose.NEEDS_STATE for note in record.notes)
-        if not is_asked or _list_states(record):
+        """During a roll call, keep the state at the node for as long as a site asks for it."""
+        if not any(note and note.purpose is NotePurpose.NEEDS_STATE for note in record.notes):
             return None
-        if self._asked is None or self._asked[0] != record.step:
-            self._asked = record.step, trio.current_time()
-        rank = sum(cid is not None for cid in record.messages[: self._place])
-        if trio.current_time() < self._asked[1] + rank * HANDING_S:
-            return None
-        if self._handed is None or self._handed.step != record.step:
+        if self._hands_at is None or self._hands_at[0] != record.step:
+            rank = sum(cid is not None for cid in record.messages[: self._place])
+            self._hands_at, self._handed = (
+                (record.step, trio.current_time() + rank * HANDING_S),
+                None,
+            )
+        if trio.current_time() >= self._hands_at[1]:
             message, handed = await self._run(self._rounds.pack_state)
-            note = LeaveNote(record.id, record.step, NotePurpose.STATE, cid_of(message))
+            note = LeaveNote(record.id, record.step, NotePurpose.STATE, cid := cid_of(message))
             size = sum(parcel.size for parcel in handed.parcels)
             visit.performer.log.record_action(note, message, more_bytes=size)
             slot = open_slot(visit, record.id, record.step)
             for parcel in handed.parcels:
                 await slot.put_parcel(parcel, self._rounds.folder.place_of(parcel.digest.hex()))
-            await slot.put(message)
-            self._handed = note
-        return self._handed
+            await slot.put_lacking([cid], lambda _: message)
+            self._hands_at, self._handed = (record.step, trio.current_time() + HANDING_S), note
+        return None if self._handed == _note_of(record, self._place) else self._handed
 
     def _ask(self, record: StudyRecord, purpose: NotePurpose) -> LeaveNote | None:
         """It is the same note for a whole round, so that it is sent once."""
@@ -241,9 +249,7 @@ class AttendedRounds:
         is_resumed = draft.exists()
         try:
             await slot.get_parcel(parcel, draft)
-        except Invalid as fault:
-            if fault.code != "study_unreadable":
-                raise
+        except ParcelDamaged as fault:
             draft.unlink()
             if not is_resumed:  # Otherwise, a crash may have damaged the draft.
                 await self._fail(fault)
@@ -268,12 +274,6 @@ def open_slot(visit: NodeVisit, study: StudyId, slot: Slot) -> RoundSlot:
 
 def _note_of(record: StudyRecord, place: int) -> LeaveNote | None:
     return record.notes[place] if record.notes else None
-
-
-def _list_states(record: StudyRecord) -> list[Cid]:
-    """Those that partners have left for the open step."""
-    notes = (note for note in record.notes if note and note.purpose is NotePurpose.STATE)
-    return [note.message for note in notes if note.message and note.step == record.step]
 
 
 async def _prove_step(visit: NodeVisit, id: StudyId, step: int) -> tuple[Cid | None, ...]:

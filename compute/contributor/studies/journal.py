@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from compute.studies.result import ResultTable, decode_result
+from compute.studies.rounds.parcels import WEIGHTS_FILE
 from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.crypto.hashing import sha256
@@ -86,8 +87,8 @@ class StudyJournal:
     def keep_file(self, name: str, data: bytes) -> None:
         replace_file(self.kept_file(name), data)
 
-    def keep_copy(self, name: str, source: Path) -> None:
-        """For a large file that is on disk, and that nobody changes."""
+    def keep_weights(self, source: Path) -> None:
+        """source: a file that is on disk, and that nobody changes."""
         draft = self.place / "copy"
         draft.unlink(missing_ok=True)
         try:
@@ -95,12 +96,16 @@ class StudyJournal:
         except OSError:
             shutil.copy(source, draft)
             flush_path(draft)
-        draft.replace(self.kept_file(name))
+        draft.replace(self.weights_file)
         sync_folder(self._key_file.parent)
 
     def list_answered(self) -> set[int]:
         """The steps outside the rounds."""
         return {int(place.name.removeprefix("answer-")) for place in self.place.glob("answer-*")}
+
+    @property
+    def weights_file(self) -> Path:
+        return self.kept_file(WEIGHTS_FILE)
 
     def kept_file(self, name: str) -> Path:
         return self._key_file.with_suffix(f".{name}")

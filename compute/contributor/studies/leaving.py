@@ -7,6 +7,7 @@ from functools import partial
 from compute.contributor.approval.parties import prove_circle
 from compute.contributor.signatures import fetch_order
 from compute.contributor.standalone.errands import Errand, NodeVisit
+from compute.contributor.studies.attending import has_grant
 from compute.contributor.studies.attending_rounds import open_slot
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import LAST_ROUND, StudyJournal, read_study_key
@@ -15,13 +16,13 @@ from compute.contributor.studies.rounds import FOLDER, KeptTraining, check_files
 from compute.privacy.masks import derive_key
 from compute.studies.result import encode_result
 from compute.studies.rounds.last_round import LastRound
-from compute.studies.rounds.parcels import WEIGHTS_FILE, pack_file
+from compute.studies.rounds.parcels import pack_file
 from compute.studies.rounds.state import RoundFolder
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES, StudyAgreement, StudyRecord
 from p2p_aios.types.rounds import RESULT_SLOT
-from p2p_aios.types.studies import LeaveNote, NotePurpose, StopCause, SubmitStudy
+from p2p_aios.types.studies import LeaveNote, NotePurpose, SubmitStudy
 
 log = logging.getLogger(__name__)
 
@@ -67,27 +68,38 @@ class EndedStudy:
             part.circle = await prove_circle(visit.watch, part.submitter, part.spec.named_sites())
         if (agreement := (await visit.watch.prove(AGREEMENTS, self._id)).record) is None:
             raise Unavailable("answer_stale", "the node lacks a record of the study")
-        if (kept := await site.in_turn(partial(self._keep, part, record, agreement))) is None:
+        is_allowed = await site.in_turn(partial(self._still_consents, part, record, agreement))
+        is_allowed = is_allowed and await has_grant(visit, site, part)
+        if (
+            not is_allowed
+            or (kept := await site.in_turn(partial(self._keep, part, record))) is None
+        ):
             return LeaveNote(self._id, record.step, NotePurpose.LAST_ROUND)
         last, message = kept
         note = LeaveNote(self._id, record.step, NotePurpose.LAST_ROUND, cid_of(message))
         visit.performer.log.record_action(note, message, more_bytes=last.parcel.size)
         slot, offset = open_slot(visit, self._id, RESULT_SLOT), part.place / len(record.sites)
-        await slot.put_parcel(last.parcel, self._journal.kept_file(WEIGHTS_FILE), offset)
+        await slot.put_parcel(last.parcel, self._journal.weights_file, offset)
         await slot.put(message)
         return note
 
-    def _keep(
+    def _still_consents(
         self, part: SitePart, record: StudyRecord, agreement: StudyAgreement
-    ) -> tuple[LastRound, bytes] | None:
-        """Store the last round for the owner. Returns it, and the message to the submitter."""
-        site, journal = self._holdings, self._journal
-        site.desk.close(self._id)  # A withdrawal comes before the next line, or is refused.
+    ) -> bool:
+        self._holdings.desk.close(self._id)  # A withdrawal comes before this, or is refused.
         try:
             part.attempt(partial(part.review, record, agreement))
         except StudyStopped:
-            if part.stop is None or part.stop.cause is not StopCause.FAILED:
-                return None
+            return False
+        return True
+
+    def _keep(self, part: SitePart, record: StudyRecord) -> tuple[LastRound, bytes] | None:
+        """Store the last round for the owner. Returns it, and the message to the submitter.
+
+        A site that has missed rounds returns none: beside its partners' round, its own would show
+        the submitter the rounds without it.
+        """
+        site, journal = self._holdings, self._journal
         folder = RoundFolder(journal.place / FOLDER)
         try:
             training = journal.read(f"{FOLDER}/training", KeptTraining)
@@ -102,8 +114,10 @@ class EndedStudy:
         parcel = pack_file(outcome.weights.path, derive_key(key, self._id, b"last round"))
         documents = json.loads(training.documents)
         last = LastRound.of(part.spec, outcome, training.rounds, documents, parcel)
-        journal.keep_copy(WEIGHTS_FILE, outcome.weights.path)
+        journal.keep_weights(outcome.weights.path)
         journal.keep_file(LAST_ROUND, encode_result(last.result))
         log.info("study %s: `aios study result` saves round %d", self._id.hex()[:16], last.number)
+        if checkpoint.step < record.kept_from or part.place in record.absent:
+            return None
         seed = derive_key(site.key.secret, self._id + parcel.digest, b"last round box")
         return last, last.seal(site.chain_id, self._id, site.key, part.spec.result_key, seed)

@@ -38,7 +38,7 @@ from compute.studies.cohort import read_cohort
 from compute.studies.course import StudyCourse
 from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_asked
 from compute.studies.registry import find_algorithm, find_kind, read_asked
-from compute.studies.rounds.parcels import WEIGHTS_FILE, Parcel
+from compute.studies.rounds.parcels import Parcel
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules, strictest
 from compute.studies.sealing import (
@@ -132,18 +132,20 @@ class SitePart:
     def review(self, record: StudyRecord, agreement: StudyAgreement) -> None:
         """Compare the order with the chain, the owner's consent and the journal."""
         site = self._site
+        self._check_not_withdrawn()  # First, so that no fault hides it.
         with self._stopping(StopCause.DECLINED):
             check_sites(self._signed, site.key.address)
             check_records(self._signed, record, agreement)
             check_requests(self._signed, (it.request for it in site.desk.filed_for(self._id)))
         self.joins = agreement.joins
-        start = self.start = self.start or self._journal.read("start", StudyStart)
-        join = self._journal.read("join", JoinStudy)
         with self._stopping(StopCause.DECLINED):
             self._check_consent()
-            if start is not None:
+        start = self.start = self.start or self._journal.read("start", StudyStart)
+        join = self._journal.read("join", JoinStudy)
+        if start is not None:
+            with self._stopping(StopCause.DECLINED):
                 self._check_still_allowed(start, join)
-                self.attachment = start.attachment
+            self.attachment = start.attachment
         if start is not None and start.order != self._order:
             raise Invalid("order_differs", "the site has begun with another order than this one")
         if self.joins[self.place] not in (None, join) or (join and not start):
@@ -232,7 +234,7 @@ class SitePart:
             if isinstance(kept.action, SignResult):
                 opened = require(member.opened, "it has ended")
                 if opened.course.parcel and (outcome := opened.course.outcome):
-                    self._journal.keep_copy(WEIGHTS_FILE, outcome.weights.path)
+                    self._journal.keep_weights(outcome.weights.path)
                 self._journal.keep_result(kept.message, opened.salt_result())
             self._journal.write(name, kept)
         self._unwritten = None
@@ -412,7 +414,6 @@ class SitePart:
             consent = replace(consent, submitters=frozenset({self.submitter}))
         site.studies.check(consent, site.key.address, self.submitter, spec)
         self._input.check_consent()
-        self._check_not_withdrawn()
 
     def _check_not_withdrawn(self) -> None:
         if (filed := self._site.desk.latest(self._id)) and filed.state is RequestState.REJECTED:

@@ -106,7 +106,7 @@ class RestoreGuard:
 
 def find_repeatability(spec: SubmitStudy, attachment: bytes) -> Repeatability:
     """Of a study that the site has begun."""
-    if spec.rounds and spec.rounds.quorum:  # A backup may not know of a seed that was revealed.
+    if spec.rounds:  # A backup may lack a turn, or not know of a seed that was revealed.
         return Repeatability.NEVER
     algorithm = find_algorithm(spec.kind)
     if isinstance(algorithm.repeats, Repeatability):

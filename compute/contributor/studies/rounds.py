@@ -130,7 +130,8 @@ class SiteRounds:
         copies = MODELS_ON_DISK + 2 * training.optimizer.moments + 3 * training.keeps_mean
         if (free := shutil.disk_usage(self.folder.path).free) < copies * model:
             raise _lacks_room("its disk", copies * model, free, "")
-        if node_bytes < (needed := count_node_bytes(model, len(self.keys.spec.sites))):
+        sites = len(self.keys.spec.sites)
+        if node_bytes < (needed := count_node_bytes(model, sites, self.keys.quorum)):
             raise _lacks_room("its node", needed, node_bytes, " (store.round_quota_bytes)")
 
     def begin(self, fetched: Path | None) -> None:
@@ -228,6 +229,12 @@ class SiteRounds:
     def draft_of(self, parcel: Parcel) -> Path:
         """A place for a download that goes on after a failure."""
         return self.folder.path / f"draft-{parcel.digest.hex()}"
+
+    def make_room(self, handed: HandedState) -> None:
+        """Remove what has arrived of earlier states."""
+        drafts = set(self.folder.path.glob("draft-" + "[0-9a-f]" * 64))
+        for place in drafts.difference(map(self.draft_of, handed.parcels)):
+            place.unlink()
 
     def adopt_state(self, handed: HandedState) -> None:
         """Its parcels are in their drafts, and have been checked."""

@@ -61,9 +61,13 @@ class Round:
     def survey_layout(self) -> SumLayout:
         return (*(self._survey.layout if self.trains else ()), *self._training.layout)
 
-    def measure_survey(self) -> bytes:
+    def measure_survey(self, *, is_whole: bool) -> bytes:
+        """is_whole: whether the roster has all sites."""
+        sums, hidden = self._reply.sums, 0 if is_whole else self._reply.whole_only
         arrays = self._survey.measure(self._trained, self._reply.share) if self.trains else []
-        return pack_vector(self.survey_layout, [*arrays, *self._reply.sums])
+        return pack_vector(
+            self.survey_layout, [*arrays, *sums[: len(sums) - hidden], *[0] * hidden]
+        )
 
     def judge(self, packed: bytes, roster: Roster) -> None:
         """packed: the total of the survey."""
@@ -173,7 +177,8 @@ def _run_round(
 ) -> RoundState:
     for place in roster:
         rounds[place].take_turn(replace(sites[place], site=place))
-    total = _add(rounds[0].survey_layout, [rounds[place].measure_survey() for place in roster])
+    surveys = [rounds[at].measure_survey(is_whole=len(roster) == len(sites)) for at in roster]
+    total = _add(rounds[0].survey_layout, surveys)
     for own in rounds:
         own.judge(total, roster)
     if (averaging := rounds[0].averaging) is None:

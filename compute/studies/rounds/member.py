@@ -13,7 +13,8 @@ mask from the study's key hides the sum from the node that adds the chunks.
 With a quorum, the survey or the upload may close without a site. The others then repeat both. A
 late upload would give two sums that differ by one site's update. So each site adds a mask of its
 own instead, and reveals its seed only after the whole roster has uploaded. From then on it waits
-for that roster. So it helps to open one sum in a round, whatever the validators say.
+for that roster. So it helps to open one sum of arrays in a round, whatever the validators say. A
+repeated survey does show the scales and the further sums of the site that has dropped out.
 
 Masks and commitments follow from the checkpoint, and from all messages and rosters since.
 """
@@ -132,7 +133,9 @@ class RoundMember:
     @property
     def role(self) -> StepRole:
         if self.step == self._start.step:
-            needs_all = self._training.ends_with_all and not self.round.trains
+            # Without the first weights a site could not catch up, and nodes drop them after this.
+            is_first = not self._start.state.turns
+            needs_all = is_first or (self._training.ends_with_all and not self.round.trains)
             return (
                 StepRole.ROLL_CALL if self._keys.quorum and not needs_all else StepRole.OPENS_ROUND
             )
@@ -161,7 +164,8 @@ class RoundMember:
         if self.phase is Phase.CALL:
             plain = keys.signer.public_key + keys.signer.sign_digest(self._call_digest)
         elif self.phase is Phase.SURVEY:
-            plain = mask_vector(self.round.measure_survey(), keys.pair_masks(context, self.roster))
+            vector = self.round.measure_survey(is_whole=len(self.roster) == len(keys.spec.sites))
+            plain = mask_vector(vector, keys.pair_masks(context, self.roster))
         elif self.phase is Phase.UPLOAD:
             plain = self._mask_arrays(chunks, cids)
         else:

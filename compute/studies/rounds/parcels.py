@@ -29,6 +29,10 @@ WEIGHTS_DOCUMENT: Final = "weights_file"
 WEIGHTS_FILE: Final = "model.safetensors"
 
 
+class ParcelDamaged(Invalid):
+    """This machine has found it, so no node can have made it up."""
+
+
 @dataclass(frozen=True, slots=True)
 class Parcel:
     """All that is needed to fetch, open and check a file."""
@@ -94,7 +98,7 @@ def hash_file(path: Path) -> Hash:
         return Hash(hashlib.file_digest(file, "sha256").digest())
 
 
-def _unreadable() -> Invalid:
-    return Invalid(
+def _unreadable() -> ParcelDamaged:
+    return ParcelDamaged(
         "study_unreadable", "a file of the study is not what it should be", Trait.MALFORMED
     )

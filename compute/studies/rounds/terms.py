@@ -28,9 +28,12 @@ def make_terms(plan: RoundPlan, quorum: int, patience: int) -> RoundTerms:
     return RoundTerms(size, quorum, patience if quorum else 0)
 
 
-def count_node_bytes(model_bytes: int, sites: int) -> int:
-    """A node holds each site's upload of one round, their sum, and the first or last weights."""
-    return (sites + 2) * model_bytes
+def count_node_bytes(model_bytes: int, sites: int, quorum: int) -> int:
+    """A node holds each site's upload of one round, their sum, and the last weights.
+
+    With a quorum, an upload may be repeated, and a returning site gets the state.
+    """
+    return (sites + 2 + (sites + _STATE_FILES if quorum else 0)) * model_bytes
 
 
 def allows_quorum(spec: SubmitStudy, rules: DisclosureRules) -> bool:
@@ -59,8 +62,9 @@ def disclose_rounds(spec: SubmitStudy, rules: DisclosureRules) -> str:
     """For the owner of a site with these rules, beside what the kind discloses."""
     said = (
         "The submitter sees the metrics while the study runs. If it ends by a fault, its deadline "
-        "or the submitter's cancel, the submitter gets the last finished round. Your withdrawal "
-        "prevents that if your site is running, and brings it to the chain before that end."
+        "or the submitter's cancel, each site gives the submitter the last round that it has "
+        "finished, so the submitter may get two successive ones. Your withdrawal prevents that if "
+        "your site is running, and brings it to the chain before that end."
     )
     if spec.rounds is None or not spec.rounds.quorum:
         return said
@@ -72,6 +76,8 @@ def disclose_rounds(spec: SubmitStudy, rules: DisclosureRules) -> str:
         f"Then {quorum - 1} of your partners suffice to work out your update exactly. Any partner "
         "can also compare a round with you and one without you. That gives your count of examples "
         "and can give your metrics exactly, and it estimates your update, almost exactly if the "
-        "submitter chooses a tiny rate. The validators can cause such an absence. The submitter "
-        "learns who was in each round, and can estimate your metrics, too."
+        "submitter chooses a tiny rate. The validators can cause such an absence. Who was in "
+        "each round is on the chain. The submitter can estimate your metrics. If the study ends "
+        "early, it may get two rounds, and so estimate your update, too. While your site is "
+        "absent, the others can finish and release the model, even if you have withdrawn."
     )

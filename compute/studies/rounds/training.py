@@ -91,6 +91,9 @@ class LocalReply:
     """The site's weight in the mean, such as its rows: 0 to 2^48."""
     sums: Sequence[int]
     """As `JointTraining.layout` says."""
+    whole_only: int = 0
+    """So many of the last sums become zeros if a site is absent. Otherwise, the difference from a
+    turn with all sites would show that site's own."""
 
 
 class JointTraining(Protocol):

@@ -140,7 +140,6 @@ def result(id: StudyArgument, site: SiteFolder, out: ResultOption = None) -> Non
     aios study result 3f9c --key clinic -o model
     """
     from compute.sdk.study_folder import check_study_place, save_study
-    from compute.studies.rounds.parcels import WEIGHTS_FILE
 
     journal = StudyJournal(site.find(), site.find_study(id))
     if journal.kept_file(LAST_ROUND).exists():
@@ -149,7 +148,7 @@ def result(id: StudyArgument, site: SiteFolder, out: ResultOption = None) -> Non
         raise Invalid("unknown_study", "this site has signed no result of this study")
     if out is not None:
         check_study_place(out)
-        weights = journal.kept_file(WEIGHTS_FILE)
+        weights = journal.weights_file
         save = partial(save_study, weights=weights if weights.exists() else None)
         print_saved(ask(lambda client: save(client, journal.study, kept.read_bytes(), out)))
     if comparison := journal.read_comparison():

@@ -117,6 +117,8 @@ def reject(id: RequestArgument, site: SiteFolder) -> None:
 def withdraw(id: RequestArgument, site: SiteFolder) -> None:
     """Take an approval back. A study then ends for all its sites. What has left is not recalled.
 
+    That needs your site to be running. A training with a quorum can finish while it is off.
+
     \b
     aios worker withdraw 3f9c01d27be4
     """

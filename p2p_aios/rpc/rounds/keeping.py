@@ -127,7 +127,9 @@ class RoundKeeper:
         height = await self._backend.height()
         if height != self._height:
             self._height, self._records = height, {}
-        record = self._records.get(id) or await self._backend.read(read_study_record, id)
+        record = self._records.get(id)
+        if record is None:
+            record = await self._backend.read(read_study_record, id)
         if record is not None:
             self._records[id] = record
         return describe_study(record, height, (await self._backend.genesis()).params)

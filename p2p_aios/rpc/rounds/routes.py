@@ -18,7 +18,7 @@ from starlette.routing import Route
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import parse_cid
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.rpc.client_limits import ConnectionLimits, Rates
 from p2p_aios.rpc.http.access import AccessControl, caller_of
@@ -178,16 +178,14 @@ class RoundRoutes:
             return
         if not self._fetches.parties.is_allowed:
             why = "this node lacks the item, and asks others only for clients with its token"
-            raise Unavailable("fetching_off", why, Trait.ELSEWHERE)
+            raise Unavailable("fetching_off", why)
         await self._fetches.parties.begin(caller.name)
 
 
 async def _open_in_time(opening: Callable[[], Awaitable[BinaryIO]]) -> BinaryIO:
     with trio.move_on_after(PULL_S_MAX):
         return await opening()
-    raise Unavailable(
-        "deadline_exceeded", "the peers of this node are slow; try again", Trait.AGAIN
-    )
+    raise Unavailable("deadline_exceeded", "the peers of this node are slow; try again")
 
 
 def _study_of(request: Request) -> Hash:

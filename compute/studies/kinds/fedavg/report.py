@@ -59,15 +59,19 @@ def present(settings: NetworkSettings, result: StudyResult) -> StudyReport:
     else:
         has_rounds = isinstance(settings, NetworkSettingsV4)
         blocks.append(ReportText(SEEN, _SEEN_IN_ROUNDS if has_rounds else _SEEN))
-    unlearned = "The saved model has not learned from these rows, and is"
+    saved = (
+        ". The saved model has not learned from these rows, and is that of the round with the "
+        "least loss on them."
+    )
     if isinstance(settings, NetworkSettingsV4) and settings.start_bytes:
-        unlearned = (
-            "The submitter chose the first weights, and nobody has checked what they had learned. "
-            "The rounds did not learn from the held-back rows. The saved model is"
+        saved = (
+            ". The submitter chose the first weights, and nobody has checked what they had "
+            "learned. The rounds did not learn from the held-back rows. The saved model is that of "
+            "the round with the least loss on them."
         )
     methods = (
-        f"{_describe_training(result)} Held back: {result.facts['held_back']}, with the seed "
-        f"{settings.seed}. {unlearned} that of the round with the least loss on them. "
+        f"{_describe_training(result)}. Held back: {result.facts['held_back']}, with the seed "
+        f"{settings.seed}{saved} "
         f"{describe_scoring(score_settings(model.features), result)} "
         "A dash is hidden, or not defined."
     )
@@ -79,13 +83,13 @@ def _describe_training(result: StudyResult) -> str:
     if result.facts["optimizer"] != SCAFFOLD:
         return (
             "The network was trained by federated averaging (FedAvg), with each site weighted by "
-            f"its rows{f', and a server momentum of {momentum:g}' if momentum else ''}."
+            f"its rows{f', and a server momentum of {momentum:g}' if momentum else ''}"
         )
     joint = f", and the average had a Nesterov momentum of {momentum:g}" if momentum else ""
     return (
         "The network was trained by federated averaging with control variates (SCAFFOLD). In a "
         f"round, each site took {result.facts['local_steps']:,} steps of SGD, with the corrected "
-        f"gradient clipped to a norm of 1. Each site was weighted by its rows{joint}."
+        f"gradient clipped to a norm of 1. Each site was weighted by its rows{joint}"
     )
 
 

@@ -59,6 +59,10 @@ class TurnSums(NamedTuple):
     """The held-back rows that the scores count as positive."""
 
 
+_HELD_SUMS: Final = len(TurnSums._field_defaults)
+"""Those of the held-back rows."""
+
+
 class WeightArrays:
     """Divides the flat parameters among the arrays of the rounds, and joins these again."""
 
@@ -136,7 +140,7 @@ class NetworkTraining:
             watched = score_settings(network.inputs.features).watched
             positives = score.correct if watched == LIKELIEST else int((held.y == watched).sum())
             sums = TurnSums(*sums[:2], score.loss, score.rows, 1, positives)
-        return LocalReply(len(learned.y) if turn.trains else 0, sums)
+        return LocalReply(len(learned.y) if turn.trains else 0, sums, _HELD_SUMS)
 
     def judge(
         self, earlier: Sequence[JudgedTurn], number: int, roster: Roster, sums: list[int]

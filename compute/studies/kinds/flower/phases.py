@@ -42,8 +42,8 @@ def show_phase(
 
 def explain_gaps(metrics: ResultTable) -> list[str]:
     empty = {str(row["metric"]) for row in metrics.records() if row["value"] is None}
-    why = "no mean where a value was NaN, or beyond ±1.8e19."
-    return [f"{list_names(empty)}: {why}"] if empty else []
+    warning = f"{list_names(empty)}: no mean where a value was NaN, or beyond ±1.8e19."
+    return [warning] if empty else []
 
 
 def explain_ignored(option: str) -> str:

@@ -22,8 +22,8 @@ COLUMNS_MAX: Final = 6
 ROWS_MAX: Final = 25
 SPANS_MAX: Final = 12
 _ENFORCED: Final = (
-    "Weights, metrics and counts are as the app reported them. Only the least cohort was enforced "
-    "on them."
+    ". Weights, metrics and counts are as the app reported them. Only the least cohort was "
+    "enforced on them."
 )
 
 
@@ -39,8 +39,8 @@ def present(settings: FlowerSettings | FlowerSettingsV3, result: StudyResult) ->
     strategy = settings.strategy + (f" ({options})" if options else "")
     if settings.subclass:
         strategy += f", and the configs of its subclass {settings.subclass}"
-    start = f" {settings.replaced:,} of the start arrays came from an earlier model."
-    methods = f"{_say_run(settings)} {strategy}.{start if settings.replaced else ''} {_ENFORCED}"
+    start = f". {settings.replaced:,} of the start arrays came from an earlier model"
+    methods = f"{_say_run(settings)} {strategy}{start if settings.replaced else ''}{_ENFORCED}"
     return StudyReport(f"Flower app {settings.app[:12]}", parts, methods)
 
 
@@ -52,7 +52,7 @@ def _present_v2(settings: FlowerSettings, result: StudyResult) -> StudyReport:
     parts.append(_show_arrays(shapes))
     momentum = f" and a server momentum of {settings.momentum_ppm / 1e6:g}"
     strategy = f"{settings.strategy}{momentum if settings.momentum_ppm else ''}"
-    methods = f"{_say_run(settings)} {strategy}. {_ENFORCED}"
+    methods = f"{_say_run(settings)} {strategy}{_ENFORCED}"
     files = {WEIGHTS_FILE: bytes(safetensors.numpy.save(dict(arrays)))}
     return StudyReport(f"Flower app {settings.app[:12]}", parts, methods, files=files)
 
@@ -83,8 +83,9 @@ def _show_metrics(
         (str(number), *(show_figure(series[key].get(number), 4) for key in shown))
         for number in numbers
     ]
-    everything = "all metrics" if len(numbers) == rounds else "all metrics of all rounds"
-    note = f"Means over the sites, weighted by their examples. metrics.csv has {everything}."
+    note = "Means over the sites, weighted by their examples. metrics.csv has all metrics."
+    if len(numbers) < rounds:
+        note += " It also has the other rounds."
     parts: list[blocks.ReportBlock] = [TextTable("Metrics", head, rows, note)] if shown else []
     for title, key in zip(head[1:], shown, strict=True):
         if points := [point for point in series[key].items() if point[1] is not None]:

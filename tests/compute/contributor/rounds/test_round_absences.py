@@ -1,24 +1,30 @@
 """Rounds go on without an absent site, but only as far as every owner allows."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.studies import attending_rounds
 from compute.contributor.studies.attending_rounds import AttendedRounds
+from compute.contributor.studies.journal import StudyJournal, list_journals
+from compute.sdk.studies import cancel_study
 from compute.studies.rounds.member import Phase
+from compute.studies.rounds.transfer import RoundSlot
 from compute.verify.study import verify_study
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.types.studies import StopCause
-from tests.compute.contributor.rounds.walkers import EVERYONE, RULES, SITES
+from tests.compute.contributor.rounds.walkers import EVERYONE, PATIENCE, RULES, SITES
+from tests.rpc.world import ALICE
 
 OTHERS = (0, 1, 2)
 
 
 async def test_a_site_that_stays_away_holds_up_nothing_and_does_not_sign(sites):
     id = await sites.submit_with_quorum(rounds=4)
-    await sites.until(id, lambda study: study.kept_from and study.step == study.kept_from + 4)
+    await sites.until_round_ends(id)
     await sites.stop(0)
     saved = await sites.collect(id)
     rosters = sites.rosters(saved, 4)
@@ -30,12 +36,12 @@ async def test_a_site_that_stays_away_holds_up_nothing_and_does_not_sign(sites):
 
 
 async def test_a_site_that_has_missed_rounds_gets_the_state_from_a_partner(sites):
-    id = await sites.submit_with_quorum(rounds=12, blocks=100)
-    await sites.until(id, lambda study: study.kept_from and study.step == study.kept_from + 4)
+    id = await sites.submit_with_quorum(rounds=8)
+    await sites.until_round_ends(id)
     await sites.stop(3)
     await sites.until_turn(5)
-    await sites.start(3)
-    rosters = sites.rosters(await sites.collect(id), 12)
+    await sites.bring_back(3)
+    rosters = sites.rosters(await sites.collect(id), 8)
     assert (rosters[0], rosters[3], rosters[-1]) == (EVERYONE, OTHERS, EVERYONE)
     assert (3, 4) not in sites.turns
     sites.check_weights(rosters)
@@ -49,34 +55,84 @@ async def test_a_site_that_drops_out_within_a_round_is_left_out_of_it(sites, mon
     async def drop_out(rounds, visit, record):
         member = rounds._rounds.member
         if (rounds._place, member.round.number, member.phase) == (3, 2, phase):
+            if member.step == record.step and 3 in member.roster:
+                sites.silent.add(3)
+                sites.returning.add(3)
             raise Unavailable("node_unreachable", "its line is down")
+        if rounds._place == 3:
+            sites.silent.clear()
         return await answer(rounds, visit, record)
 
     monkeypatch.setattr(AttendedRounds, "answer", drop_out)
-    rosters = sites.rosters(
-        await sites.collect(await sites.submit_with_quorum(rounds=5, blocks=60)), 5
-    )
+    rosters = sites.rosters(await sites.collect(await sites.submit_with_quorum(rounds=5)), 5)
     assert (*rosters[:2], rosters[-1]) == (EVERYONE, OTHERS, EVERYONE)
     sites.check_weights(rosters)
+
+
+async def test_the_first_round_waits_for_a_site_that_lacks_the_first_weights(sites, monkeypatch):
+    begin, is_slow = AttendedRounds._begin, [True]
+
+    async def begin_slowly(rounds, visit, record):
+        if rounds._place == 3 and is_slow:
+            raise Unavailable("item_absent", "its line is slow")
+        await begin(rounds, visit, record)
+
+    monkeypatch.setattr(AttendedRounds, "_begin", begin_slowly)
+    id = await sites.submit_with_quorum(rounds=1)
+    await sites.until(id, lambda study: study.progress and sum(map(bool, study.messages)) == 3)
+    assert sites.read(STUDIES, id).closes is None
+    is_slow.clear()
+    assert sites.rosters(await sites.collect(id), 1) == [EVERYONE]
+
+
+async def test_a_state_that_the_node_has_lost_is_handed_over_again(sites, monkeypatch):
+    put, lost = RoundSlot.put_parcel, []
+
+    async def lose_once(slot, parcel, *given):
+        if isinstance(slot.slot, int) and not lost:
+            return lost.append(parcel)
+        return await put(slot, parcel, *given)
+
+    monkeypatch.setattr(RoundSlot, "put_parcel", lose_once)
+    monkeypatch.setattr(attending_rounds, "HANDING_S", 0.5)
+    await sites.until_round_ends(id := await sites.submit_with_quorum(rounds=40))
+    await sites.stop(3)
+    await sites.until_turn(4)
+    await sites.bring_back(3)
+    await sites.until(id, lambda study: not study.absent)
+    assert lost
+
+
+async def test_a_site_that_has_missed_rounds_gives_the_submitter_none(sites):
+    await sites.until_round_ends(id := await sites.submit_with_quorum(rounds=40))
+    await sites.until_turn(2)
+    await sites.stop(3)
+    await sites.until_turn(5)
+    await sites.beside_blocks(partial(cancel_study, sites.client, ALICE, id))
+    await sites.start(3)
+    await sites.rig.until(lambda: not list_journals(sites.folders[3]))
+    assert sites.read(STUDIES, id).notes[3].message is None
+    assert StudyJournal(sites.folders[3], id).weights_file.exists()
 
 
 async def test_a_failing_app_makes_its_site_absent_and_ends_nothing(sites):
     def fail(site, number):
         if site == 3 and number > 1:
+            sites.silent.add(3)
             raise Invalid("flower_app_failed", "the app has failed")
 
     sites.walk.HOOKS.append(fail)
-    saved = await sites.collect(await sites.submit_with_quorum(rounds=4, blocks=60))
+    saved = await sites.collect(await sites.submit_with_quorum(rounds=4))
     assert sites.rosters(saved, 4) == [EVERYONE, *[OTHERS] * 3]
 
 
 async def test_without_the_consent_of_all_the_study_waits_and_says_so(sites):
     await sites.start(1, replace(RULES, absences_max=0))
-    id = await sites.submit_with_quorum(blocks=2)
+    id = await sites.submit_with_quorum()
     await sites.until_turn(2)
     await sites.stop(3)
     height = sites.rig.solo.chain.tip.height
-    await sites.rig.until(lambda: sites.rig.solo.chain.tip.height > height + 30)
+    await sites.rig.until(lambda: sites.rig.solo.chain.tip.height > height + 2 * PATIENCE)
     assert (0, 4) not in sites.turns
     assert not sites.read(STUDIES, id).absent
     await sites.start(3)
@@ -88,7 +144,7 @@ async def test_without_the_consent_of_all_the_study_waits_and_says_so(sites):
 async def test_each_roster_must_obey_the_disclosure_rules(sites):
     await sites.start(0, replace(RULES, cohort_min=100))
     id = await sites.submit_with_quorum(rounds=20)
-    await sites.until(id, lambda study: study.kept_from and study.step == study.kept_from + 4)
+    await sites.until_round_ends(id)
     await sites.stop(3)
     assert await sites.stop_of(id) == (StopCause.REFUSED, "cohort_too_small")
     assert "last_round" not in (await sites.collect(id)).details
@@ -100,7 +156,7 @@ async def test_the_owner_is_told_what_a_quorum_costs(sites):
     leaves = (await sites.rig.until(lambda: desk.latest(id))).request.leaves
     assert "rounds go on with 3 of 4 sites. Then 2 of your partners suffice" in leaves
     assert "estimates your update" in leaves
-    assert "the submitter gets the last finished round" in leaves
+    assert "it may get two rounds, and so estimate your update" in leaves
 
 
 async def test_a_quorum_must_fit_the_sites(sites):

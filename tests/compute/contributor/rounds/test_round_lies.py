@@ -4,13 +4,14 @@ from dataclasses import replace
 
 import pytest
 
+from compute.contributor.studies import attending_rounds
 from compute.contributor.studies.rounds import SiteRounds
 from compute.studies.rounds.chunks import ChunkMasks
 from p2p_aios.ledger.studies.records import STUDIES, STUDY_STEPS, step_key
 from p2p_aios.sdk.rounds import RoundCalls
-from p2p_aios.types.studies import NotePurpose, StopCause
+from p2p_aios.types.studies import StopCause
 from tests.compute.contributor.false_node import FalseNode
-from tests.compute.contributor.rounds.walkers import EVERYONE
+from tests.compute.contributor.rounds.walkers import EVERYONE, LARGE
 
 
 async def test_a_node_that_adds_falsely_is_exposed_and_changes_nothing(sites, monkeypatch, caplog):
@@ -27,8 +28,8 @@ async def test_a_node_that_adds_falsely_is_exposed_and_changes_nothing(sites, mo
         return earlier[rounds[0]][size]
 
     monkeypatch.setattr(RoundCalls, "add", lie)
-    await sites.collect(await sites.submit())
-    sites.check_weights([EVERYONE] * 3)
+    await sites.collect(await sites.submit(values=LARGE))
+    sites.check_weights([EVERYONE] * 3, values=LARGE)
     assert caplog.text.count("has not given the true sum of a chunk") == 3 * 2 * len(EVERYONE)
 
 
@@ -84,17 +85,16 @@ async def test_a_returning_site_takes_no_state_that_its_partners_have_not_signed
 
     monkeypatch.setattr(SiteRounds, "pack_state", forge)
     monkeypatch.setattr(SiteRounds, "open_state", note)
-    id = await sites.submit_with_quorum(rounds=40, blocks=60)
-    await sites.until(id, lambda study: study.kept_from and study.step == study.kept_from + 4)
+    id = await sites.submit_with_quorum(rounds=40)
+    await sites.until_round_ends(id)
     await sites.stop(3)
     await sites.until_turn(4)
-    await sites.start(3)
+    await sites.bring_back(3)
     await sites.rig.until(lambda: (3, None) in opened)
     assert not any(handed for _, handed in opened)
 
     monkeypatch.setattr(SiteRounds, "pack_state", pack)
+    monkeypatch.setattr(attending_rounds, "HANDING_S", 0.5)
+    await sites.start(1)
     await sites.until(id, lambda study: not study.absent)
-    assert all(
-        note is None or note.purpose is not NotePurpose.NEEDS_STATE
-        for note in sites.read(STUDIES, id).notes
-    )
+    assert opened[-1][1] is not None

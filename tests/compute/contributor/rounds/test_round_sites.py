@@ -24,8 +24,8 @@ from p2p_aios.types.rounds import RoundRoom
 from p2p_aios.types.studies import StopCause, StudyStatus
 from tests.compute.contributor.rounds.walkers import (
     EVERYONE,
+    LARGE,
     RULES,
-    VALUES,
 )
 from tests.rpc.world import ALICE, GENESIS
 
@@ -59,9 +59,9 @@ async def test_rounds_give_the_mean_at_two_models_of_traffic_and_leave_nothing_b
 
     for name in calls:
         monkeypatch.setattr(RoundCalls, name, lambda *given, name=name: count(name, *given))
-    saved = await sites.collect(id := await sites.submit())
-    sites.check_weights([EVERYONE] * 3)
-    assert 2 < moved[True] / (4 * VALUES) / (3 * len(EVERYONE)) < 2.1
+    saved = await sites.collect(id := await sites.submit(values=LARGE))
+    sites.check_weights([EVERYONE] * 3, values=LARGE)
+    assert 2 < moved[True] / (4 * LARGE) / (3 * len(EVERYONE)) < 2.1
     assert not verify_study(sites.out).differences
     assert not saved.has_steps
     rounds = [news for news in sites.told if news.event == "round"]
@@ -76,7 +76,7 @@ async def test_rounds_give_the_mean_at_two_models_of_traffic_and_leave_nothing_b
     await save_study(sites.client, id, salted, own, weights=weights)
     assert (own / weights.name[65:]).read_bytes() == (sites.out / "model.safetensors").read_bytes()
     logged = sum(entry.bytes for entry in read_entries(SiteLog(sites.folders[1])))
-    assert logged > (3 + 1) * 4 * VALUES
+    assert logged > (3 + 1) * 4 * LARGE
 
     with (own / "model.safetensors").open("r+b") as file:
         file.seek(-1, 2)
@@ -165,6 +165,19 @@ async def test_a_site_whose_owner_has_withdrawn_hands_nothing_over_after_another
     assert not StudyJournal(sites.folders[0], id).kept_file("last-round").exists()
 
 
+async def test_a_damaged_journal_does_not_hide_a_withdrawal(sites):
+    await sites.start(0, needs_approval=True)
+    id, desk = await sites.submit(rounds=50), RequestDesk(sites.folders[0])
+    desk.note_shown(filed := await sites.rig.until(lambda: desk.latest(id)))
+    desk.approve(filed.id, "owner")
+    await sites.until_turn(2)
+    await sites.stop(0)
+    desk.withdraw(filed.id, "owner")
+    (sites.place_of(0, id).parent / "start").write_bytes(b"damaged")
+    await sites.start(0, needs_approval=True)
+    assert await sites.stop_of(id) == (StopCause.DECLINED, "study_rejected")
+
+
 async def test_a_copied_folder_or_damaged_weights_end_the_study_with_its_last_round(sites):
     def copy(place):
         shutil.move(place.parent, aside := sites.rig.folder / "aside")
@@ -190,7 +203,7 @@ async def test_a_copied_folder_or_damaged_weights_end_the_study_with_its_last_ro
 async def test_a_model_without_room_is_refused_before_the_first_round(sites, monkeypatch):
     usage = namedtuple("usage", "free")(5 << 20)
     monkeypatch.setattr(site_rounds, "shutil", type("disk", (), {"disk_usage": lambda _: usage}))
-    fault = await sites.collect(await sites.submit())
+    fault = await sites.collect(await sites.submit(values=LARGE))
     assert fault.code == "study_too_large"
     assert "needs 10 MiB on its disk, which has 5 MiB free" in fault.message
     assert not sites.turns
@@ -200,5 +213,5 @@ async def test_a_model_without_room_is_refused_before_the_first_round(sites, mon
         return RoundRoom(1 << 30, 2 << 20)
 
     monkeypatch.setattr(RoundCalls, "room", room)
-    fault = await sites.submit()
-    assert "needs 7 MiB on the node, which has 2 MiB free" in fault.message
+    fault = await sites.submit(values=LARGE)
+    assert "needs 9 MiB on the node, which has 2 MiB free" in fault.message

@@ -15,7 +15,7 @@ from compute.sdk.contributing import Consent, DisclosureRules, StudyConsent, con
 from compute.sdk.last_round import collect_study
 from compute.sdk.studies import order_study, submit_study
 from compute.studies.sealing import open_reason, result_secret
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keys import KeyPair, address_of
 from p2p_aios.errors import AiosError
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies.records import AGREEMENTS, SITE_OFFERS, STUDIES
@@ -31,7 +31,10 @@ SITES = [StudySite(key.address, f"site-{site}") for site, key in enumerate(KEYS)
 CONSENT = Consent(frozenset({ALICE.address}), partners=frozenset(key.address for key in KEYS))
 RULES = DisclosureRules(absences_max=1)
 EVERYONE = (0, 1, 2, 3)
-VALUES = 300_000
+VALUES = 5000
+LARGE = 300_000
+"""More values than a chunk has."""
+PATIENCE = 10
 
 
 @asynccontextmanager
@@ -59,7 +62,23 @@ class Walkers:
         self.running, self.told, self.out = {}, [], rig.folder / "result"
         self.turns = []
         """The site and the number of each turn that was begun."""
+        self.silent, self.returning, self._id = set(), set(), None
+        """Running sites that no step need wait for, and those that will say that they are back."""
+        self._finalize, rig.solo.finalize = rig.solo.finalize, self._finalize_patiently
         walk.HOOKS.append(lambda *turn: self.turns.append(turn))
+
+    async def _finalize_patiently(self):
+        """Patience is counted in blocks. So no block is made in vain while a site is only slow."""
+        study = self._id and self.read(STUDIES, self._id)
+        if study and study.status.is_open and study.quorum:
+            noted = {site for site, note in enumerate(study.notes) if note}
+            senders = {address_of(it.body.sender) for it in self.rig.solo.waiting}
+            self.returning -= {site for site in EVERYONE if KEYS[site].address in senders}
+            awaited = self.running.keys() - self.silent - ({*study.absent} - noted)
+            is_slow = study.closes and any(study.messages[site] is None for site in awaited)
+            if (is_slow and not senders) or self.returning & {*study.absent}:
+                return None
+        return await self._finalize()
 
     async def start(self, site, rules=RULES, **changes):
         await self.stop(site)
@@ -101,14 +120,25 @@ class Walkers:
     async def submit(self, rounds=3, values=VALUES, **terms):
         order = order_study("walk", rounds=rounds, values=values)
         submit = partial(submit_study, self.client, ALICE, order, SITES, **terms)
-        return await self.beside_blocks(submit)
+        id = await self.beside_blocks(submit)
+        self._id = id if isinstance(id, bytes) else None
+        return id
 
-    async def submit_with_quorum(self, rounds=3, blocks=30, **terms):
-        wait_s = blocks * GENESIS.params.block_interval_ms / 1000
+    async def submit_with_quorum(self, rounds=3, **terms):
+        wait_s = PATIENCE * GENESIS.params.block_interval_ms / 1000
         return await self.submit(rounds, quorum=3, wait_s=wait_s, **terms)
 
     async def until(self, id, condition):
         await self.rig.until(lambda: condition(self.read(STUDIES, id)))
+
+    async def until_round_ends(self, id):
+        """Of a study with a quorum. The next roll call is then open."""
+        await self.until(id, lambda study: study.kept_from and study.step == study.kept_from + 4)
+
+    async def bring_back(self, site):
+        """No block is made before the site has said that it is back."""
+        self.returning.add(site)
+        await self.start(site)
 
     async def until_turn(self, number):
         """All that are running have begun this turn."""
