@@ -11,6 +11,7 @@ from compute.studies.kinds.fedavg.rounds import WARNINGS_DOCUMENT, WeightArrays
 from compute.studies.kinds.fedavg.settings import NetworkSettings
 from compute.studies.model_folder import write_unfinished
 from compute.studies.result import StudyResult
+from compute.studies.rounds.parcels import WEIGHTS_DOCUMENT
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import pretrained_of
@@ -32,7 +33,7 @@ def write_model(
 
     Raises Invalid: `model_malformed`, `update_diverged`; and what `presenting` catches.
     """
-    parts = dict(documents)
+    parts = {name: text for name, text in documents.items() if name != WEIGHTS_DOCUMENT}
     warnings = [*map(str, json.loads(parts.pop(WARNINGS_DOCUMENT)))]
     parts["parameters"] = b64encode(bytes(4 * weights.values)).decode()
     blank = unpack_outcome(StudyResult({}, documents=parts))
