@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from compute.exact.quantize import Float32s
+from compute.families.short_rounds import shorten_rounds
 from compute.features.document import FeaturesDocument, outputs_of
 from compute.planning.api import TaskWishes, wrong_wish
 from compute.planning.defaults import TrainingChoices, find_curvature, step_choices
@@ -77,4 +78,5 @@ PLANNER: Final = Planner(
         ("function", wishes.function, "it trains the module"),
     ],
     read_settings=None,
+    adjust=shorten_rounds,
 )

@@ -78,7 +78,10 @@ def choose_task(
         content = TaskContent(start.family.spec, features, start.family.documents, base)
     content.check_protection(wishes.privacy)
     content, public, notes = add_test_rows(planner, content, test, is_new=not start)
-    plan, told = _choose_terms(planner, content, public, rows, wishes, is_trusted), []
+    plan = _choose_terms(planner, content, public, rows, wishes, is_trusted)
+    told: list[str] = []
+    if start is None:
+        plan, told = planner.adjust(plan, wishes)
     is_tried = wishes.has_guarantee and is_fittable(content.model)
     if is_tried and plan.task.plan.optimizer is Optimizer.SGD:
         plan = _try_publicly(plan, public, wishes, is_new=not start)

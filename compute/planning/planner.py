@@ -21,6 +21,7 @@ from compute.features.api import (
 from compute.features.document import FeaturesDocument, basket_of, tokens_of
 from compute.models.registry import FAMILIES, further_family, further_names, load_part
 from compute.planning.defaults import TrainingChoices, find_curvature, step_choices, wished_training
+from compute.planning.task import TaskPlan
 from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -39,6 +40,7 @@ ModelSettings = list[tuple[str, Any, str]]
 """Key, value and comment for each line of `[model]` in a task file."""
 _Training = Callable[[ModelSpec, Recipes, Float32s, Sequence[int], TaskWishes], TrainingChoices]
 _Form = Callable[[str, TaskWishes, FeaturesDocument | None], "TableForm | None"]
+_Adjustment = Callable[[TaskPlan, TaskWishes], tuple[TaskPlan, list[str]]]
 _PLURALS: Final = {"category": "categories", "numbers": "arrays"}
 
 
@@ -145,6 +147,8 @@ class Planner:
     ]
     read_settings: Callable[[dict[str, Any], Path], TaskWishes] | None = _read_name
     """From the keys and the folder of a task file. None: the file states a `ModelSpec`."""
+    adjust: _Adjustment = lambda plan, _: (plan, [])
+    """Changes the usual terms for a new model, and says so in lines for people."""
 
 
 def planner_for(wishes: TaskWishes, start: TrainedModel | None = None) -> Planner:

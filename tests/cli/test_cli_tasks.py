@@ -103,6 +103,14 @@ def test_a_private_file_is_the_planned_task_and_has_nothing_of_the_sample(run, o
     )
 
 
+def test_the_file_of_named_sites_has_short_rounds(run):
+    made = new(run, *NAMED, "--rows=11000")
+    assert "a site with the usual limits needs 3,073 rows" in made.out
+    task = read_task(Path("task.toml")).task
+    assert (task.rounds, task.patience, task.plan.epochs) == (30, 0, 1)
+    assert task.plan.weight_decay == 300_000_000
+
+
 def test_the_file_keeps_how_its_test_rows_are_read(run):
     Path("test.csv").write_text(Path("test.csv").read_text().replace('"senior"', "secret"))
     Path("there").mkdir()
