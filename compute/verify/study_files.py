@@ -20,8 +20,9 @@ def compare_presented(
 ) -> set[str]:
     """Compare the files that follow from the result in `source`, and return their names."""
     why = f"does not follow from {source}"
-    with findings.checking(f"{', '.join(shown.figure_files)}, against {source}"):
-        findings.differences.extend(_compare(folder, shown.figure_files, why))
+    if shown.figure_files:
+        with findings.checking(f"{', '.join(shown.figure_files)}, against {source}"):
+            findings.differences.extend(_compare(folder, shown.figure_files, why))
 
     why += ", in any wording that this release of AIOS knows"
     pages, wording = shown.page_files, None

@@ -124,7 +124,11 @@ class AttendedRounds:
             await self._run(partial(rounds.check_room, room.free_bytes, plan.values))
             self._has_room = True
         if isinstance(start := rounds.training.start, Parcel):
-            await self._download(open_slot(visit, record.id, START_SLOT), start)
+            try:
+                await self._download(open_slot(visit, record.id, START_SLOT), start)
+            except Unavailable as fault:  # The same words are logged once.
+                why = "the first weights are not here yet; the submitter may still upload them"
+                raise Unavailable(fault.code, why, *fault.traits) from None
             fetched = rounds.draft_of(start)
         await self._run(partial(rounds.begin, fetched))
 

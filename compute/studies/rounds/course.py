@@ -31,6 +31,7 @@ from compute.studies.rounds.training import (
     LocalReply,
     LocalTurn,
     Roster,
+    RoundMetric,
     RoundsOutcome,
 )
 from compute.studies.rows import SiteRows
@@ -80,6 +81,11 @@ class Round:
         self._judged = JudgedTurn(self.number, roster, verdict)
         if scales and not verdict.is_over:
             self.averaging = Averaging(self._weights, votes, scales)
+
+    @property
+    def latest_metrics(self) -> Sequence[RoundMetric]:
+        turn = self._judged or next(reversed(self._state.turns), None)
+        return turn.verdict.metrics if turn else ()
 
     def encode(self, vector: list[int]) -> Iterator[Int32s]:
         """See `Averaging.encode`."""

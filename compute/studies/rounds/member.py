@@ -171,10 +171,10 @@ class RoundMember:
         else:
             plain = self._own_seed(self._upload)
         message, progress = encipher(self._message_key(keys.place), plain), b""
-        if self.step == self._start.step:
+        if self.step == self._start.step or self.phase is Phase.UPLOAD:
+            shown = self._start.state.rounds, self._training.rounds, self.round.latest_metrics
             seed = self._derive(context, b"progress")
-            state, rounds = self._start.state, self._training.rounds
-            progress = seal_progress(state, rounds, keys.spec.result_key, seed)
+            progress = seal_progress(*shown, keys.spec.result_key, seed)
         answered = keys.study, self.step, self.commitment, cid_of(message)
         return AnswerStep(*answered, self.role, progress), message, cids
 

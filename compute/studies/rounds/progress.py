@@ -1,10 +1,11 @@
 """What the submitter sees of a running training. It travels with the answers, encrypted."""
 
 import json
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from compute.studies.rounds.state import RoundState
+from compute.studies.rounds.training import RoundMetric
 from compute.studies.sealing import open_box, seal_box
 from p2p_aios.errors import Invalid
 
@@ -21,12 +22,13 @@ class RoundProgress:
     """Round, phase, name and value of some of the latest. The names are not escaped."""
 
 
-def seal_progress(state: RoundState, rounds: int, result_key: bytes, seed: bytes) -> bytes:
-    latest = state.turns[-1].verdict.metrics if state.turns else ()
+def seal_progress(
+    finished: int, rounds: int, latest: Sequence[RoundMetric], result_key: bytes, seed: bytes
+) -> bytes:
     shown = [[*row[:3], float(f"{row.value:.5g}")] for row in latest if row.value is not None]
     # The values of a list come last, so that they do not crowd out the others.
     shown = sorted(shown, key=lambda row: str(row[2]).endswith("]"))[:METRICS_MAX]
-    while len(text := json.dumps([state.rounds, rounds, shown]).encode()) > TEXT_BYTES:
+    while len(text := json.dumps([finished, rounds, shown]).encode()) > TEXT_BYTES:
         shown.pop()
     return seal_box(text.ljust(TEXT_BYTES), [result_key], seed)
 

@@ -81,7 +81,7 @@ class FlowerSettingsV3:
         warnings = explain_skipped(self.stopped_at, self.has_more_phases)
         if self.subclass or self.unused:
             name = self.subclass or "the strategy"
-            idle = f" It does without {', '.join(self.unused)}." if self.unused else ""
+            idle = "".join(f" Its own {method}() does not run." for method in self.unused)
             warnings.append(
                 f"A study runs Flower's {self.strategy}, with the configs that {name} gives "
                 f"beforehand, on made-up replies.{idle} What that class logs or saves is not of "
