@@ -64,7 +64,7 @@ class RoundCalls:
             total = await node.read(path, size)
             if len(total) != size:
                 why = f"the node sent a sum of {len(total)} bytes instead of {size}"
-                raise Unavailable("answer_malformed", why, Trait.ELSEWHERE)
+                raise Unavailable("answer_malformed", why, Trait.ELSEWHERE, Trait.UNDECIDED)
             return total
 
         return await self._calls.nodes.ask(read)

@@ -59,6 +59,10 @@ ALLOWED = {
         "testnet.trials.training_network": 1,
         "testnet.trials.training": 1,
     },
+    "they check that a given model is the network of a study": {
+        "compute.studies.kinds.fedavg.start": 3,
+        "compute.studies.kinds.fedavg.unfinished": 1,
+    },
     "they provide for version 1 of the exact pass": {
         "compute.planning.defaults": 1,
         "compute.sdk.adopted": 1,
