@@ -97,7 +97,7 @@ class Survey:
         sizes = {block: [*islice(totals, 2)] for block in self._blocks}
         if shares <= 0:
             return votes, []
-        _check_alike(votes, trained)
+        check_alike(votes, trained)
         returned = {block: pair for block, pair in sizes.items() if votes[block.name].returned}
         return votes, [*blocks.choose_scales(returned, shares, sites)]
 
@@ -129,7 +129,8 @@ def _largest(values: Float64s) -> float:
     return float(np.maximum(values.max(), -values.min()))
 
 
-def _check_alike(votes: Mapping[str, ArrayVotes], trained: int) -> None:
+def check_alike(votes: Mapping[str, ArrayVotes], trained: int) -> None:
+    """trained: how many sites have. Raises Invalid(`flower_reply_unfit`)."""
     for name, vote in votes.items():
         if vote.returned not in (0, trained):
             raise _unfit(f"only some sites return {quoted(name)}; all must return the same arrays")

@@ -7,7 +7,7 @@ Deviation: integers stay integers if their means are whole, and a counter is rou
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -21,22 +21,12 @@ from compute.studies.kinds.flower.calls import CallApp, name_arrays
 from compute.studies.kinds.flower.settings import ARRAYS_BYTES_MAX
 from compute.studies.result import list_names
 from compute.studies.ring import SumLayout, layout_values
+from compute.studies.rounds.survey import ArrayVotes, check_alike
 from compute.studies.rows import SiteRows
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
 _WHOLE_WITHIN: Final = 1 / (1 << ERROR_BITS)
-
-
-class ArrayVotes(NamedTuple):
-    """How many sites have returned an array, and in which form."""
-
-    returned: int = 0
-    float16: int = 0
-    float32: int = 0
-    float64: int = 0
-    keeps_infinite: int = 0
-    replaces_infinite: int = 0
 
 
 @dataclass(slots=True)
@@ -60,7 +50,7 @@ class JointArrays:
         votes = {name: ArrayVotes(*islice(totals, len(ArrayVotes()))) for name in old}
         sizes = {block: [*islice(totals, 2)] for block in means.split_blocks(old)}
         if shares > 0:
-            _check_alike(votes, trained)
+            check_alike(votes, trained)
             sizes = {block: pair for block, pair in sizes.items() if votes[block.name].returned}
             codes = tuple(means.choose_codes(sizes, shares, self.sites))
             self._update(votes, codes, (yield AddArrays(call, codes)))
@@ -185,16 +175,6 @@ def _vote(call: CallApp, name: str, new: NDArray[Any]) -> ArrayVotes:
     floats = (new.dtype == kind for kind in ("f2", "f4", "f8"))
     is_replaced = bool((is_finite & ~np.isfinite(old)).any())
     return ArrayVotes(*(1, *floats, not is_finite.all(), is_replaced))
-
-
-def _check_alike(votes: dict[str, ArrayVotes], trained: int) -> None:
-    for name, vote in votes.items():
-        if vote.returned not in (0, trained):
-            why = f"only some sites return {quoted(name)}; all must return the same arrays"
-            raise Invalid("flower_reply_unfit", why)
-        if vote.keeps_infinite and vote.replaces_infinite:
-            why = f"the infinite or NaN values of {quoted(name)} must all stay, or all be replaced"
-            raise Invalid("flower_reply_unfit", why)
 
 
 def _cast(mean: Float64s, old: NDArray[Any], votes: ArrayVotes) -> NDArray[Any]:
