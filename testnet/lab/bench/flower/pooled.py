@@ -60,7 +60,7 @@ def measure_pooled(
     """names: of `WORKS`, by default all. Raises OSError, and as `load_mnist`."""
     figures, peers = dict[str, float](), dict[str, float]()
     for name in names or WORKS:
-        seeds = SEEDS[:1] if name == "cnn" else SEEDS  # It takes minutes.
+        seeds = SEEDS[:1] if name in ("mnist", "cnn") else SEEDS  # These take minutes.
         runs = [compare_trainings(WORKS[name](data, seed), seed) for seed in seeds]
         scores = {way: mean(run[way] for run in runs) for way in runs[0]}
         report(f"{name}: " + ", ".join(f"{way} {score:.1f}" for way, score in scores.items()))
