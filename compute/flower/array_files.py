@@ -142,7 +142,8 @@ def _read_header(header: bytes, data_bytes: int) -> Iterable[tuple[str, ArrayFor
             if name == _METADATA:
                 continue
             if entry["dtype"] not in kinds:
-                raise ValueError(f"it has the type {str(entry['dtype'])[:16]!r}, which numpy lacks")
+                kind = str(entry["dtype"])[:16]
+                raise ValueError(f"it has the type {kind!r}, which numpy lacks; save it as float32")
             form = ArrayForm(kinds[entry["dtype"]], tuple(entry["shape"]))
             start, end = entry["data_offsets"]
             if not all(type(number) is int and number >= 0 for number in (start, *form.shape)):

@@ -1,6 +1,7 @@
 """Saves the last finished round of a study that has ended early, marked as such."""
 
 import json
+import shlex
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -156,7 +157,7 @@ def _writing(
 def _describe_saved(last: LastRound, folder: Path) -> ProgressEvent:
     text = (
         f"round {last.number} of {last.planned} is saved in {folder}. The sites have not signed "
-        f"it. To go on from there, submit the study again with --start-from {folder}"
+        f"it. To go on, submit the study again with --start-from {shlex.quote(str(folder))}"
     )
     return ProgressEvent("last_round", text, {"round": last.number, "folder": str(folder)})
 

@@ -103,14 +103,15 @@ class _RoundWatch:
         is_between = not is_reported and record.step >= record.kept_from + self._round_steps
         if (number := progress.finished + 1 + is_between) > progress.rounds:
             return None
-        now_s = trio.current_time()
+        now_s, called = trio.current_time(), number - (is_reported or is_between)
         is_new = self._news is None or number > self._news.figures["round"]
         if self._news is None or (is_new and now_s >= self._told_s + ROUND_LINE_S):
-            self._news, self._told_s = self._word(view, progress, number), now_s
+            self._news, self._told_s = self._word(view, progress, number, called), now_s
         if not is_late:
             return self._news
         names = [site.name for site in self._spec.sites if site.address in view.awaited]
         text = f"round {number} of {progress.rounds}: waiting for {listed(names)}; {_AT_WORK}"
+        text += ", or tries again after an error"
         figures = {**self._news.figures, "round": number, "awaited": names}
         return ProgressEvent("waiting", text, figures)
 
@@ -123,7 +124,10 @@ class _RoundWatch:
         if rules and (warning := explain_waiting(self._spec, rules)):
             self._tell(ProgressEvent("note", f"warning: {warning}"))
 
-    def _word(self, view: StudyView, progress: RoundProgress, number: int) -> ProgressEvent:
+    def _word(
+        self, view: StudyView, progress: RoundProgress, number: int, called: int
+    ) -> ProgressEvent:
+        """called: the round whose roll call has closed last."""
         now_s, record = trio.current_time(), view.record
         parts = [f"round {number} of {progress.rounds}"]
         figures: dict[str, Any] = {"status": "running", "step": record.step, "round": number}
@@ -133,7 +137,7 @@ class _RoundWatch:
             values = ", ".join(f"{name} {value:.4g}" for name, value in own)
             parts.append(escape(f"{phase} in round {at}: {values}"))
         if absent := [self._spec.sites[place].name for place in record.absent]:
-            parts.append(f"without {listed(absent)}")
+            parts.append(f"round {called} without {listed(absent)}")
         if self._first is not None:
             pace_s = (now_s - self._first[1]) / (number - self._first[0])
             figures["seconds_left"] = round(pace_s * (progress.rounds - number + 1))
@@ -152,7 +156,7 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent
     status, step = view.record.status, view.record.step
     figures = {"status": status.name.lower(), "step": step}
     text = f"step {step + 1}" if status is StudyStatus.RUNNING else status.name.lower()
-    has_usual = status is StudyStatus.RUNNING and not view.record.kept_from  # Before any rounds.
+    has_usual = status is StudyStatus.RUNNING and view.record.rounds is None
     if has_usual and (usual := _usual_steps(view.agreement.spec)):
         figures["steps_usual"] = usual
         text += f" of usually up to {usual}" if step < usual else " (more than usual)"

@@ -44,7 +44,7 @@ from p2p_aios.tables.names import column_key, default_name, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.tables.times import find_frequency
-from p2p_aios.types.studies import StudySite
+from p2p_aios.types.studies import StudyId, StudySite
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import invite, page_of
 from testnet.network import LocalNetwork, NetworkSpec, addresses_of, open_local_network
@@ -83,11 +83,14 @@ class StudyNetwork(LocalNetwork):
         try:
             saved = await collect_study(self.client, id, self.key, out, tell, with_steps=with_steps)
         except Invalid as fault:  # These sites are the user's, so the error of its code is shown.
-            for site, worker in zip(self.sites, self.plan.workers, strict=True):
-                kept = StudyJournal(self.layout.worker(worker.name), id).kept_file(ERROR_FILE)
-                if site.name == fault.details.get("site") and kept.exists():
-                    fault.details["whole"] = kept.read_text()
+            if whole := self._read_errors(id).get(str(fault.details.get("site"))):
+                fault.details["whole"] = whole
             raise
+        for name, whole in self._read_errors(id).items():
+            last = escape(whole.rpartition("\n")[2])
+            self.tell(
+                note(f"warning: the app failed at {quoted(name)}, and was tried again: {last}")
+            )
         if key_file is not None:
             secret = read_study_key(self.layout.worker(self.plan.workers[0].name), id)
             make_parents(key_file)
@@ -96,6 +99,13 @@ class StudyNetwork(LocalNetwork):
             folders = (self.layout.worker(worker.name) for worker in self.plan.workers)
             return _add_comparisons(saved, zip(self.sites, folders, strict=True))
         return saved
+
+    def _read_errors(self, id: StudyId) -> dict[str, str]:
+        """The latest error of the user's code at each site that has had one."""
+        folders = (self.layout.worker(worker.name) for worker in self.plan.workers)
+        files = (StudyJournal(folder, id).kept_file(ERROR_FILE) for folder in folders)
+        pairs = zip(self.sites, files, strict=True)
+        return {site.name: file.read_text() for site, file in pairs if file.exists()}
 
 
 def _keeping_steps(order: StudyOrder, tell: ProgressListener) -> StudyOrder:

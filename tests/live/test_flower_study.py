@@ -42,3 +42,25 @@ def test_evaluate_fn_scores_the_result_and_a_second_study_goes_on_from_it(tmp_pa
     assert "evaluate_fn could not score the result" in notes
     assert safetensors.numpy.load_file(second / "model.safetensors")["weight"][0, 0] == 1015
     assert aios.run("verify", "study", second)[0] == 0
+
+
+def test_a_passing_error_is_told_and_a_lasting_one_leaves_the_last_round(tmp_path):
+    aios, out = AiosHere({"AIOS_HOME": str(tmp_path / "home")}), tmp_path / "my result"
+    failing = """
+    number, flag = message.content["config"]["server-round"], Path(context.node_config["flag"])
+    if context.node_config["partition-id"] and (number > 2 or number == 2 and not flag.exists()):
+        flag.touch()
+        raise OSError("the share is not mounted")
+"""
+    head = "def train(message, context):\n"
+    app = write_app(tmp_path / "app", MESSAGES.replace(head, head + failing, 1))
+    flag = f'--node-config=flag="{tmp_path / "flag"}"'
+    asked = "study", "flower", app, f"--python={PYTHON}", "--contributors=2", flag
+    status, _, notes = aios.run(*asked, "--rounds=2", "-o", tmp_path / "whole")
+    assert status == 0, notes
+    assert "was tried again: OSError: the share is not mounted" in " ".join(notes.split())
+    status, _, notes = aios.run(*asked, "--rounds=3", "-o", out)
+    assert status != 0
+    assert f"--start-from '{out}'" in " ".join(notes.split())
+    weights = (folder / "model.safetensors" for folder in (out, tmp_path / "whole"))
+    assert len({file.read_bytes() for file in weights}) == 1

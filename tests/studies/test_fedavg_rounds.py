@@ -148,6 +148,8 @@ def test_a_module_learns_by_scaffold_and_goes_on_from_its_last_round(tmp_path):
     assert load_model(folder, allow_modules=[CNN]).score(bars(), bars().y) > 0.8
     again = conduct(frames, "y", rounds=1, start_from=folder, **asked)[2]
     assert np.array_equal(again.first, load_model(folder).parameters)
+    with pytest.raises(Invalid, match=r"start_differs.*no folder of `aios study train`"):
+        ALGORITHM.make("y", start_from=folder / "model.safetensors")
     with pytest.raises(Invalid, match=f"start_differs.*--module {CNN}"):
         ALGORITHM.make("y", start_from=folder)
 

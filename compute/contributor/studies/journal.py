@@ -19,7 +19,6 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from compute.studies.result import ResultTable, decode_result
-from compute.studies.rounds.parcels import WEIGHTS_FILE
 from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.crypto.hashing import sha256
@@ -105,7 +104,7 @@ class StudyJournal:
 
     @property
     def weights_file(self) -> Path:
-        return self.kept_file(WEIGHTS_FILE)
+        return self.kept_file("model.safetensors")
 
     def kept_file(self, name: str) -> Path:
         return self._key_file.with_suffix(f".{name}")

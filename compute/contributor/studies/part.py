@@ -23,7 +23,7 @@ from compute.contributor.studies.consent import check_runnable
 from compute.contributor.studies.entries import KeptAnswer, StudyStart
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.inputs import InputRefusal, OpenInput, StudyInput
-from compute.contributor.studies.journal import StudyJournal, state_lost
+from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal, state_lost
 from compute.contributor.studies.order import (
     SignedStudy,
     check_records,
@@ -38,6 +38,7 @@ from compute.studies.cohort import read_cohort
 from compute.studies.course import StudyCourse
 from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_asked
 from compute.studies.registry import find_algorithm, find_kind, read_asked
+from compute.studies.rounds.last_round import FAULTS
 from compute.studies.rounds.parcels import Parcel
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules, strictest
@@ -64,14 +65,6 @@ from p2p_aios.units import Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
 """The size of a message without its vector. A message of step 0 has no vector."""
-FAULTS: Final = frozenset(
-    (
-        *("flower_app_failed", "flower_reply_unfit", "module_broken", "training_diverged"),
-        *("update_diverged", "study_failed", "study_overflow", "study_too_large"),
-        "study_state_lost",
-    )
-)
-"""No rule and no owner is behind these, so a study with rounds still gives its last one."""
 
 T = TypeVar("T")
 
@@ -232,10 +225,7 @@ class SitePart:
                 kept = self._unwritten or KeptAnswer(*member.answer(rows, start.snapshot))
             self._unwritten = kept
             if isinstance(kept.action, SignResult):
-                opened = require(member.opened, "it has ended")
-                if opened.course.parcel and (outcome := opened.course.outcome):
-                    self._journal.keep_weights(outcome.weights.path)
-                self._journal.keep_result(kept.message, opened.salt_result())
+                self._keep_result(kept.message)
             self._journal.write(name, kept)
         self._unwritten = None
         if isinstance(kept.action, SignResult):
@@ -272,6 +262,8 @@ class SitePart:
             with self._stopping(StopCause.REFUSED, is_shared=True):
                 self._member.resume(outcome, rounds.checkpoint)
             self._follow_course()
+        if not self.is_in_roster and not self._journal.kept_file(PLAIN_RESULT).exists():
+            self._keep_result(require(self._member.opened, "it has ended").seal_result()[1])
 
     @property
     def is_in_rounds(self) -> bool:
@@ -296,6 +288,12 @@ class SitePart:
 
     def decline(self, why: str) -> NoReturn:
         self._end(StopCause.DECLINED, Invalid("study_rejected", why))
+
+    def _keep_result(self, message: bytes) -> None:
+        opened = require(self._member.opened, "it has ended")
+        if opened.course.parcel and (outcome := opened.course.outcome):
+            self._journal.keep_weights(outcome.weights.path)
+        self._journal.keep_result(message, opened.salt_result())
 
     def _follow_course(self) -> None:
         member, course = self._member, self._course

@@ -18,6 +18,14 @@ from p2p_aios.types.studies import StopCause, StudyId, StudyStatus, SubmitStudy
 from p2p_aios.units import Address, Hash, PublicKey, Signature
 
 LAST_ROUND_FILE: Final = "last-round.json"
+FAULTS: Final = frozenset(
+    (
+        *("flower_app_failed", "flower_reply_unfit", "module_broken", "training_diverged"),
+        *("update_diverged", "study_failed", "study_overflow", "study_too_large"),
+        "study_state_lost",
+    )
+)
+"""No rule and no owner is behind these, so a site stops with the cause FAILED."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,12 +1,14 @@
 """What a study with rounds must state in its request, and whether it goes on without a site."""
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from compute.studies.rounds.training import RoundPlan
 from compute.studies.rules import DisclosureRules, strictest
 from p2p_aios.types.rounds import ITEM_BYTES_MAX
 from p2p_aios.types.studies import RoundTerms, SubmitStudy
+
+if TYPE_CHECKING:
+    from compute.studies.rounds.training import RoundPlan
 
 ROUND_STEPS: Final = 2
 """The survey and the upload."""
@@ -16,12 +18,12 @@ _STATE_FILES: Final = 4
 """A returning site may need the weights, the best ones and two moments."""
 
 
-def count_steps(plan: RoundPlan, quorum: int) -> int:
+def count_steps(plan: "RoundPlan", quorum: int) -> int:
     """The most steps that the rounds may take, with the turn that only evaluates."""
     return (plan.rounds + 1) * (QUORUM_ROUND_STEPS if quorum else ROUND_STEPS)
 
 
-def make_terms(plan: RoundPlan, quorum: int, patience: int) -> RoundTerms:
+def make_terms(plan: "RoundPlan", quorum: int, patience: int) -> RoundTerms:
     """A value may come to need eight bytes, and a step has a message beside its chunks."""
     array_bytes = 8 * plan.values * (_STATE_FILES if quorum else 1)
     size = array_bytes + array_bytes // 100 + 2 * ITEM_BYTES_MAX
@@ -76,8 +78,10 @@ def disclose_rounds(spec: SubmitStudy, rules: DisclosureRules) -> str:
         f"Then {quorum - 1} of your partners suffice to work out your update exactly. Any partner "
         "can also compare a round with you and one without you. That gives your count of examples "
         "and can give your metrics exactly, and it estimates your update, almost exactly if the "
-        "submitter chooses a tiny rate. The validators can cause such an absence. Who was in "
-        "each round is on the chain. The submitter can estimate your metrics. If the study ends "
+        "submitter chooses a tiny rate. The validators can cause such an absence, and so can the "
+        f"submitter by a short wait for slow sites, here {spec.rounds.patience:,} blocks. Who was "
+        "in each round is on the chain. The submitter can estimate your metrics. If the study ends "
         "early, it may get two rounds, and so estimate your update, too. While your site is "
-        "absent, the others can finish and release the model, even if you have withdrawn."
+        "absent, the others can finish and release the model, even if you have withdrawn. If your "
+        "site is off at the end, you get the model only from them."
     )

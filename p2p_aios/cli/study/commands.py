@@ -25,7 +25,8 @@ from p2p_aios.cli.study.running import (
 from p2p_aios.cli.worker.studies import SiteFolder, StudyArgument, study_key
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import CancelStudy, StudyId
+from p2p_aios.system.terminal import say
+from p2p_aios.types.studies import CancelStudy, RoundTerms, StudyId
 
 app = new_group(
     "Calculate statistics and models of several sites, without copying their tables.", KindGroup
@@ -77,7 +78,8 @@ def show(id: StudyArgument) -> None:
         "purpose": spec.purpose,
         "table": spec.table,
         **describe_request(spec),
-        "quorum": f"{record.quorum} of {len(record.sites)} sites" if record.quorum else "",
+        "quorum": _describe_quorum(spec.rounds, len(spec.sites)),
+        "absent": ", ".join(spec.sites[place].name for place in record.absent),
         "submitter": format_address(record.submitter),
         "budget": show_amount(spec.budget) if spec.budget else "",
         "deadline": f"height {record.deadline}{left}",
@@ -87,7 +89,20 @@ def show(id: StudyArgument) -> None:
     emit_fields(fields | ({"reason": "`aios study follow` decrypts it"} if record.stop else {}))
     joined = zip(spec.sites, view.agreement.joins, strict=True)
     rows = [(s.name, format_address(s.address), "yes" if join else "no") for s, join in joined]
-    return print_table(("site", "account", "joined"), rows)
+    print_table(("site", "account", "joined"), rows)
+    if record.kept_from and record.status.is_open:
+        say("`aios study follow` shows the submitter the round and its metrics")
+    return None
+
+
+def _describe_quorum(terms: RoundTerms | None, sites: int) -> str:
+    from p2p_aios.progress import describe_duration
+
+    if terms is None or not terms.quorum:
+        return ""
+    wait_ms = terms.patience * ask(lambda client: client.params()).block_interval_ms
+    wait = describe_duration(wait_ms / 1000)
+    return f"{terms.quorum} of {sites} sites, after waiting {wait} for the others"
 
 
 @app.command()
@@ -145,7 +160,8 @@ def result(id: StudyArgument, site: SiteFolder, out: ResultOption = None) -> Non
     if journal.kept_file(LAST_ROUND).exists():
         return _save_last_round(journal, out)
     if not (kept := journal.kept_file(PLAIN_RESULT)).exists():
-        raise Invalid("unknown_study", "this site has signed no result of this study")
+        why = "this site has signed no result of this study; if it was off at the end, ask the "
+        raise Invalid("unknown_study", f"{why}submitter or a partner for the folder")
     if out is not None:
         check_study_place(out)
         weights = journal.weights_file

@@ -49,6 +49,10 @@ def test_absences_are_named_and_hide_the_count_of_examples():
     assert (trained, result.facts["rows"]) == ([None, None, 60, None, 60], 60)
     (table,) = (block for block in report.blocks if block.title == "Absences")
     assert table.rows == [("site-2", "3 of 5", "1 to 2, 4")]
+    (table,) = (block for block in report.blocks if block.title == "Metrics")
+    column = next(place for place, name in enumerate(table.head) if name.startswith("train"))
+    assert [row[column].endswith("*") for row in table.rows] == [True, True, False, True, False]
+    assert "lacks a site" in table.note
 
 
 @pytest.mark.parametrize("rules", [{"cohort_min": 31}, {"allows_two_sites": False}], ids=str)

@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 
 from compute.exact.quantize import Int32s
-from compute.export.api import TrainedModel, load_model, read_manifest
+from compute.export.api import TrainedModel, is_model_folder, load_model, read_manifest
 from compute.features.document import FeaturesDocument
 from compute.models.opening import family_of
 from compute.studies.algorithm import Asking
@@ -28,6 +28,8 @@ def attach_start(settings: NetworkSettingsV4, folder: Path) -> tuple[NetworkSett
 
     Raises Invalid(`start_differs`), and as `load_model`.
     """
+    if not is_model_folder(str(folder)):
+        raise _differs("it is no folder of `aios study train`, with a model.json")
     model = load_model(folder)
     spec, label = model.family.spec, model.features.label.name
     base, module = pretrained_of(spec), model.family.recipe

@@ -21,6 +21,11 @@ __all__ = ["WEIGHTS_FILE", "present"]
 COLUMNS_MAX: Final = 6
 ROWS_MAX: Final = 25
 SPANS_MAX: Final = 12
+_FEWER: Final = (
+    "A figure with * lacks a site, so it does not compare with the others, here or in the plots. "
+    "A site evaluates a round at the start of the next one, so its absence there also shows in the "
+    "evaluation of the round before."
+)
 _ENFORCED: Final = (
     ". Weights, metrics and counts are as the app reported them. Only the least cohort was "
     "enforced on them."
@@ -74,18 +79,25 @@ def _show_metrics(
     result: StudyResult, numbers: Sequence[int], rounds: int
 ) -> list[blocks.ReportBlock]:
     series: dict[tuple[Any, Any], dict[Any, Any]] = {}
-    for number, phase, name, value, _ in result.tables["metrics"].rows:
+    marks: dict[tuple[Any, Any], str] = {}
+    for number, phase, name, value, examples in result.tables["metrics"].rows:
         series.setdefault((phase, name), {})[number] = value
+        marks[phase, number] = " *" if examples is None else ""
     # The values of a list come last, so that they do not crowd out the others.
     shown = sorted(series, key=lambda key: key[1].endswith("]"))[:COLUMNS_MAX]
     head = ("Round", *(f"{phase}: {name}" for phase, name in shown))
-    rows = [
-        (str(number), *(show_figure(series[key].get(number), 4) for key in shown))
-        for number in numbers
-    ]
+    rows = []
+    for number in numbers:
+        figures = (show_figure(series[key].get(number), 4) for key in shown)
+        marked = (
+            text + marks.get((key[0], number), "") for text, key in zip(figures, shown, strict=True)
+        )
+        rows.append((str(number), *marked))
     note = "Means over the sites, weighted by their examples. metrics.csv has all metrics."
     if len(numbers) < rounds:
         note += " It also has the other rounds."
+    if any(marks.values()):
+        note += f" {_FEWER}"
     parts: list[blocks.ReportBlock] = [TextTable("Metrics", head, rows, note)] if shown else []
     for title, key in zip(head[1:], shown, strict=True):
         if points := [point for point in series[key].items() if point[1] is not None]:

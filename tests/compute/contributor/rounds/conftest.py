@@ -4,6 +4,7 @@ from pathlib import Path
 import pytest
 
 from compute.contributor.studies import attending
+from compute.sdk import study_progress
 from compute.studies import kinds
 from compute.studies.registry import KINDS, Kind
 from tests.compute.contributor.rounds.walkers import open_walkers
@@ -16,6 +17,7 @@ def walk(monkeypatch, tmp_path):
     monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
     hurry_errands(monkeypatch)
     monkeypatch.setattr(attending, "STALLED_S", 1.0)
+    monkeypatch.setattr(study_progress, "ROUND_LINE_S", 0)
     toys = Path(__file__).parents[3] / "studies" / "toy_kinds"
     monkeypatch.setattr(kinds, "__path__", [*kinds.__path__, str(toys)])
     KINDS.append(Kind("walk", with_rounds=1))

@@ -15,7 +15,7 @@ from compute.studies.rounds.transfer import RoundSlot
 from compute.verify.study import verify_study
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.studies.records import STUDIES
-from p2p_aios.types.studies import StopCause
+from p2p_aios.types.studies import SignResult, StopCause
 from tests.compute.contributor.rounds.walkers import EVERYONE, PATIENCE, RULES, SITES
 from tests.rpc.world import ALICE
 
@@ -122,8 +122,16 @@ async def test_a_failing_app_makes_its_site_absent_and_ends_nothing(sites):
             raise Invalid("flower_app_failed", "the app has failed")
 
     sites.walk.HOOKS.append(fail)
-    saved = await sites.collect(await sites.submit_with_quorum(rounds=4))
-    assert sites.rosters(saved, 4) == [EVERYONE, *[OTHERS] * 3]
+    id = await sites.submit_with_quorum(rounds=2)
+    journal = StudyJournal(sites.folders[3], id)
+    # It follows the rounds without a part in them, and so has the result, too.
+    sites.holds = lambda: (
+        any(isinstance(it.body.action, SignResult) for it in sites.rig.solo.waiting)
+        and not journal.weights_file.exists()
+    )
+    saved = await sites.collect(id)
+    assert sites.rosters(saved, 2) == [EVERYONE, OTHERS]
+    assert journal.weights_file.read_bytes() == (sites.out / "model.safetensors").read_bytes()
 
 
 async def test_without_the_consent_of_all_the_study_waits_and_says_so(sites):

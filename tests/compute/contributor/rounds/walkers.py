@@ -64,6 +64,8 @@ class Walkers:
         """The site and the number of each turn that was begun."""
         self.silent, self.returning, self._id = set(), set(), None
         """Running sites that no step need wait for, and those that will say that they are back."""
+        self.holds = lambda: False
+        """No block is made while it is true."""
         self._finalize, rig.solo.finalize = rig.solo.finalize, self._finalize_patiently
         walk.HOOKS.append(lambda *turn: self.turns.append(turn))
 
@@ -78,7 +80,7 @@ class Walkers:
             is_slow = study.closes and any(study.messages[site] is None for site in awaited)
             if (is_slow and not senders) or self.returning & {*study.absent}:
                 return None
-        return await self._finalize()
+        return None if self.holds() else await self._finalize()
 
     async def start(self, site, rules=RULES, **changes):
         await self.stop(site)
