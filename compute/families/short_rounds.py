@@ -12,9 +12,8 @@ from dataclasses import astuple, replace
 from typing import Final
 
 from compute.features.document import TextFeature
+from compute.planning.api import TaskPlan, TaskWishes
 from compute.planning.defaults import wished_training
-from compute.planning.task import TaskPlan
-from compute.planning.wishes import TaskWishes
 from compute.privacy.consent import STEPS_MIN, Consent
 from p2p_aios.types.model import ModelKind, count_parameters
 from p2p_aios.units import FIXED_ONE
