@@ -1,11 +1,11 @@
 """What a study of the user's own files says while it waits."""
 
-from compute.sdk import studies
+from compute.sdk import studies, study_progress
 from testnet.trials.api import LocalSites, study_tables
 
 
 def test_the_user_is_not_told_to_approve_at_their_own_sites(tmp_path, monkeypatch):
-    monkeypatch.setattr(studies, "PATIENCE_S", -1)
+    monkeypatch.setattr(study_progress, "PATIENCE_S", -1)
     files, told = [tmp_path / "a.csv", tmp_path / "b.csv"], []
     for first, file in enumerate(files):
         file.write_text("x\n" + "".join(f"{x}\n" for x in range(first, 40, 2)))

@@ -146,7 +146,7 @@ def test_an_aggregation_that_only_watches_is_named_and_spares_checkpoints(tmp_pa
         return ArrayRecord({{name: Array(it.numpy()) for name, it in arrays.items()}}), None"""
     settings, train, _ = settle(tmp_path, subclass(method, "FedAdam"))
     assert (settings.strategy, train) == ("FedAdam", [{"lr": 0.5}] * 6)
-    assert "It does without aggregate_train" in settings.explain_skipped()[0]
+    assert "Its own aggregate_train() does not run" in settings.explain_skipped()[0]
     assert (tmp_path / "saved" / "best").read_text() == "real"
 
 
