@@ -45,6 +45,14 @@ def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
     return cast(_F, dispatcher)
 
 
+def find_code_folder(function: Callable[..., Any]) -> Path | None:
+    """Find the folder that would keep this function's machine code, if one can be written."""
+    try:
+        return Path(FunctionCache(function).cache_path)
+    except RuntimeError:
+        return None
+
+
 @contextmanager
 def using_threads(count: int) -> Iterator[None]:
     """Give the whole process so many threads for a while, in place of $NUMBA_NUM_THREADS."""

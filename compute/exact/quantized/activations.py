@@ -19,10 +19,12 @@ from compute.exact.float32.compiled.instructions import (
     load,
     shuffle,
 )
+from compute.exact.float32.compiled.integers import INT8
 from compute.exact.quantized.blocks import BlockType
-from compute.exact.quantized.codes import DECODINGS, PIECE_WEIGHTS, Chain
+from compute.exact.quantized.codes import PIECE_WEIGHTS, Chain, Decoding, find_decoding
+from compute.exact.quantized.layouts import TileKind
 from compute.exact.quantized.reference import CODE_MAX, LARGEST_MIN
-from compute.exact.quantized.words import INT8, Int
+from compute.exact.quantized.words import Int
 
 INPUT_BYTES_MAX: Final = 2
 """A rounded input takes less, with its share of the sums and the unit."""
@@ -40,6 +42,7 @@ class RoundedBlock:
     """
 
     kind: BlockType
+    tiles: TileKind
     start: Int
     """Of the tile's first block."""
     rows: Int
@@ -49,13 +52,17 @@ class RoundedBlock:
     def pieces(self) -> int:
         return self.kind.weights // PIECE_WEIGHTS
 
+    @property
+    def decoding(self) -> Decoding:
+        return find_decoding(self.kind, self.tiles)
+
     def codes(self, piece: int, row: Int) -> Int:
         size = self._piece_bytes
         block = self.start + self.number * self.rows * (self.pieces * size + self._tail_bytes)
         return block + (self.rows * piece + row) * size
 
     def offset(self, piece: int, row: Int, chain: int) -> Int:
-        """Of two shorts that take the zero of a chain's codes out of its sums."""
+        """Of a word, or two shorts, to take the zero of a chain's codes out of its sums."""
         return self.codes(piece, row) + (PIECE_WEIGHTS + 4 * chain)
 
     def unit(self, row: Int) -> Int:
@@ -66,21 +73,21 @@ class RoundedBlock:
 
     @property
     def _piece_bytes(self) -> int:
-        chains = DECODINGS[self.kind.name].chains
+        chains = self.decoding.chains
         has_offsets = any(chain.zero for chain in chains)
         return PIECE_WEIGHTS + 4 * len(chains) if has_offsets else PIECE_WEIGHTS
 
     @property
     def _tail_bytes(self) -> int:
-        return 4 + 2 * max(2, self.pieces) if DECODINGS[self.kind.name].shift else 4
+        return 4 + 2 * max(2, self.pieces) if self.decoding.shift else 4
 
 
-def write_rounding(kind: BlockType, code: Code, target: Value, x: Array) -> None:
+def write_rounding(kind: BlockType, tiles: TileKind, code: Code, target: Value, x: Array) -> None:
     """Write the loops that round all rows of x, as `round_inputs` does, to an address."""
     rows, width = (Int(code, size) for size in x.shape)
     blocks = Int(code, code.udiv(width.value, width.like(kind.weights).value))
     with rows.times() as row, blocks.times() as number:
-        block = RoundedBlock(kind, Int(code, target), rows, number)
+        block = RoundedBlock(kind, tiles, Int(code, target), rows, number)
         columns = [number * kind.weights + PIECE_WEIGHTS * piece for piece in range(block.pieces)]
         places = [x.at(row.value, column.value) for column in columns]
         largest = _find_largest(code, [load(code, place, PIECE_WEIGHTS) for place in places])
@@ -102,17 +109,25 @@ def _find_largest(code: Code, pieces: list[Value]) -> Value:
 
 
 def _store_piece(block: RoundedBlock, piece: int, row: Int, bits: Value) -> None:
-    code, decoding = row.code, DECODINGS[block.kind.name]
+    code, decoding = row.code, block.decoding
     shorts = code.trunc(bits, ir.VectorType(INT16, PIECE_WEIGHTS))
     block.codes(piece, row).store(code.trunc(shorts, ir.VectorType(INT8, PIECE_WEIGHTS)))
     if decoding.shift:
         block.sum(piece, row).store(call(code, "vector.reduce.add.v32i16", INT16, shorts))
     for number, chain in enumerate(decoding.chains):
         if chain.zero:
-            block.offset(piece, row, number).store(_find_offset(code, chain, shorts))
+            find = _find_word_offset if block.tiles.sums == "quads" else _find_short_offsets
+            block.offset(piece, row, number).store(find(code, chain, shorts))
 
 
-def _find_offset(code: Code, chain: Chain, shorts: Value) -> Value:
+def _find_word_offset(code: Code, chain: Chain, shorts: Value) -> Value:
+    """-zero × the sum of the inputs of all quads."""
+    own = shuffle(code, shorts, shorts, range(4 * chain.quads.start, 4 * chain.quads.stop))
+    total = call(code, f"vector.reduce.add.v{own.type.count}i16", INT16, own)
+    return code.mul(code.sext(total, INT32), INT32(-chain.zero))
+
+
+def _find_short_offsets(code: Code, chain: Chain, shorts: Value) -> Value:
     """-zero × the sum of the first two inputs of all quads, and the same of the last two."""
     quads = [shuffle(code, shorts, shorts, range(4 * quad, 4 * quad + 4)) for quad in chain.quads]
     sums = reduce(code.add, quads)

@@ -4,8 +4,11 @@ A block consists of *pieces* of 32 weights, and a piece of eight *quads*: words 
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
+from compute.exact.quantized.blocks import BlockType
+from compute.exact.quantized.layouts import TileKind
 from compute.exact.quantized.words import Int
 
 PIECE_WEIGHTS: Final = 32
@@ -17,9 +20,9 @@ Word = Callable[[int], Int]
 
 
 class Chain(NamedTuple):
-    """Quads whose products are added in shorts, before they are multiplied by their scale.
+    """Quads whose products are added, before they are multiplied by their scale.
 
-    That is exact if 2 × len(quads) × 127 × the largest |code - zero| is below 2^15.
+    In shorts, that is exact if 2 × len(quads) × 127 × the largest |code - zero| is below 2^15.
     """
 
     quads: range
@@ -35,11 +38,14 @@ class ChainWeights(NamedTuple):
     scale: Int
 
 
+Read = Callable[[Word, int], list[ChainWeights]]
+"""Gives the weights of each chain of the piece with this number."""
+
+
 class Decoding(NamedTuple):
     chains: Sequence[Chain]
     """Of each piece."""
-    read: Callable[[Word, int], list[ChainWeights]]
-    """The weights of each chain of the piece with this number."""
+    read: Read
     shift: Callable[[Word, int], Int] | None = None
     """If blocks have a second factor: its integer, which all weights of this piece share."""
 
@@ -67,12 +73,16 @@ def _q5_0(word: Word, piece: int) -> list[ChainWeights]:
     return [ChainWeights(codes, _one(word, piece))]
 
 
-def _q5_1(word: Word, piece: int) -> list[ChainWeights]:
-    [(codes, scale)] = _q5_0(word, piece)
+def _in_halves(read: Read, word: Word, piece: int) -> list[ChainWeights]:
+    [(codes, scale)] = read(word, piece)
     return [ChainWeights(codes[:4], scale), ChainWeights(codes[4:], scale)]
 
 
 def _q8_0(word: Word, piece: int) -> list[ChainWeights]:
+    return [ChainWeights([word(quad) ^ 128 * _EACH_BYTE for quad in QUADS], _one(word, piece))]
+
+
+def _split_q8_0(word: Word, piece: int) -> list[ChainWeights]:
     """Whole bytes would overflow a short, so each is split: low + 16 × (high - 8)."""
     low = [_bits(word(quad), 0, 4) for quad in QUADS]
     high = [_bits(word(quad), 4, 4) ^ 8 * _EACH_BYTE for quad in QUADS]
@@ -89,7 +99,7 @@ def _q5_k(word: Word, piece: int) -> list[ChainWeights]:
     for quad in QUADS:
         low = _bits(word(11 + piece // 2 * 8 + quad), piece % 2 * 4, 4)
         codes.append(low | (_bits(word(3 + quad), piece, 1) << 4))
-    return [ChainWeights(codes[:4], scale), ChainWeights(codes[4:], scale)]
+    return [ChainWeights(codes, scale)]
 
 
 def _q6_k(word: Word, piece: int) -> list[ChainWeights]:
@@ -116,12 +126,22 @@ def _minimum(word: Word, piece: int) -> Int:
 
 
 _HALVES: Final = (Chain(QUADS[:4]), Chain(QUADS[4:]))
-DECODINGS: Final = {
+_IN_WORDS: Final = {
     "Q4_0": Decoding([Chain(QUADS, zero=8)], _q4_0),
     "Q5_0": Decoding([Chain(QUADS, zero=16)], _q5_0),
-    "Q5_1": Decoding(_HALVES, _q5_1, _one),
-    "Q8_0": Decoding([Chain(QUADS), Chain(QUADS, zero=8)], _q8_0),
+    "Q5_1": Decoding([Chain(QUADS)], _q5_0, _one),
+    "Q8_0": Decoding([Chain(QUADS, zero=128)], _q8_0),
     "Q4_K": Decoding([Chain(QUADS)], _q4_k, _minimum),
-    "Q5_K": Decoding(_HALVES, _q5_k, _minimum),
+    "Q5_K": Decoding([Chain(QUADS)], _q5_k, _minimum),
     "Q6_K": Decoding([Chain(QUADS[:4], zero=32), Chain(QUADS[4:], zero=32)], _q6_k),
 }
+_IN_SHORTS: Final = _IN_WORDS | {
+    "Q5_1": Decoding(_HALVES, partial(_in_halves, _q5_0), _one),
+    "Q8_0": Decoding([Chain(QUADS), Chain(QUADS, zero=8)], _split_q8_0),
+    "Q5_K": Decoding(_HALVES, partial(_in_halves, _q5_k), _minimum),
+}
+
+
+def find_decoding(kind: BlockType, tiles: TileKind) -> Decoding:
+    """Find the chains whose sums these tiles can hold."""
+    return (_IN_WORDS if tiles.sums == "quads" else _IN_SHORTS)[kind.name]

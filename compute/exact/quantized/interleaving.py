@@ -9,7 +9,7 @@ from compute.exact.compiling import compiled
 
 
 def interleave(stream: npt.NDArray[np.uint32], words: npt.NDArray[np.uint32]) -> None:
-    """Do `stream[:] = words`, for (panels, blocks, words, 8)."""
+    """Do `stream[:] = words`, for (panels, blocks, words, lanes)."""
     _copy(stream, np.broadcast_to(words, stream.shape))
 
 
@@ -18,5 +18,5 @@ def _copy(stream: Any, words: Any) -> None:
     for panel in range(stream.shape[0]):
         for block in range(stream.shape[1]):
             for word in range(stream.shape[2]):
-                for lane in range(8):
+                for lane in range(stream.shape[3]):
                     stream[panel, block, word, lane] = words[panel, block, word, lane]

@@ -1,12 +1,12 @@
 """Quantized weights in the order in which a product reads them. They take no more than in a file.
 
-A *panel* has eight outputs, one for each lane of a vector. Their bytes are interleaved four at a
-time, so that a vector holds the same *word* of eight blocks. The words of a block are dealt out to
-four *streams* that lie far apart, because a core reads several streams much faster than one.
+A *panel* has an output for each lane of a vector. Their bytes are interleaved four at a time, so
+that a vector holds the same *word* of all their blocks. The words of a block are dealt out to
+*streams* that lie far apart, because some cores read several streams much faster than one.
 """
 
 from dataclasses import dataclass
-from typing import Any, Final, Self
+from typing import Any, Self
 
 import numpy as np
 import numpy.typing as npt
@@ -14,36 +14,41 @@ import numpy.typing as npt
 from compute.exact.float32.kernels import Allocate, aligned
 from compute.exact.quantize import Float32s, Int64s
 from compute.exact.quantized.blocks import Blocks, BlockType, dequantize
-
-PANEL_OUTPUTS: Final = 8
-STREAMS: Final = 4
+from compute.exact.quantized.layouts import PLAIN_LAYOUT, Layout
 
 
 @dataclass(frozen=True, slots=True)
 class QuantizedMatrix:
     kind: BlockType
+    layout: Layout
     words: npt.NDArray[np.uint32]
-    """All but the factors, stream after stream. Word n of a block is in stream n mod STREAMS."""
+    """All but the factors, stream after stream. Word n of a block is in stream n mod streams."""
     factors: npt.NDArray[np.float16]
-    """(panels, blocks of a row, 1 or 2, PANEL_OUTPUTS)."""
+    """(panels, blocks of a row, 1 or 2, lanes)."""
     shape: tuple[int, int]
     """(inputs, outputs), as of a right factor."""
 
     @classmethod
-    def of(cls, kind: BlockType, matrix: Blocks, allocate: Allocate = aligned) -> Self:
+    def of(
+        cls,
+        kind: BlockType,
+        matrix: Blocks,
+        allocate: Allocate = aligned,
+        layout: Layout = PLAIN_LAYOUT,
+    ) -> Self:
         """Lay out the blocks of a file: (outputs, blocks of a row)."""
         from compute.exact.quantized.interleaving import interleave  # It loads Numba.
 
-        outputs, blocks = matrix.shape
-        if lacking := -outputs % PANEL_OUTPUTS:
+        (outputs, blocks), lanes = matrix.shape, layout.tiles.lanes
+        if lacking := -outputs % lanes:
             matrix = np.concatenate([matrix, np.zeros((lacking, blocks), kind.dtype)])
-        words = _by_panel(_words_of(kind, np.ascontiguousarray(matrix)))
-        factors = _by_panel(matrix["factors"])
+        words = _by_panel(_words_of(kind, np.ascontiguousarray(matrix)), lanes)
+        factors = _by_panel(matrix["factors"], lanes)
         room = allocate((words.size,), np.uint32), allocate(factors.shape, np.float16)
-        packed = cls(kind, *room, (blocks * kind.weights, outputs))
+        packed = cls(kind, layout, *room, (blocks * kind.weights, outputs))
         packed.factors[:] = factors
         for number, stream in enumerate(packed._streams()):
-            interleave(stream, words[:, :, number::STREAMS])
+            interleave(stream, words[:, :, number :: layout.streams])
         return packed
 
     @property
@@ -52,11 +57,11 @@ class QuantizedMatrix:
 
     def blocks(self, outputs: Int64s) -> Blocks:
         """Restore the file's blocks of these outputs."""
-        panel, lane = np.divmod(outputs, PANEL_OUTPUTS)
+        panel, lane = np.divmod(outputs, self.layout.tiles.lanes)
         matrix = np.empty((len(outputs), self.factors.shape[1]), self.kind.dtype)
         words = _words_of(self.kind, matrix)
         for number, stream in enumerate(self._streams()):
-            words[:, :, number::STREAMS] = stream[panel, :, :, lane]
+            words[:, :, number :: self.layout.streams] = stream[panel, :, :, lane]
         matrix["factors"] = self.factors[panel, :, :, lane]
         return matrix
 
@@ -65,25 +70,25 @@ class QuantizedMatrix:
         return dequantize(self.kind, self.blocks(numbers))
 
     def _streams(self) -> list[npt.NDArray[np.uint32]]:
-        """Each is a view of (panels, blocks of a row, its words, PANEL_OUTPUTS)."""
-        panels, blocks = self.factors.shape[:2]
-        ends = np.cumsum(count_words(self.kind)) * panels * blocks * PANEL_OUTPUTS
+        """Each is a view of (panels, blocks of a row, its words, lanes)."""
+        panels, blocks, _, lanes = self.factors.shape
+        ends = np.cumsum(count_words(self.kind, self.layout.streams)) * panels * blocks * lanes
         streams = np.split(self.words, ends[:-1])
-        return [stream.reshape(panels, blocks, -1, PANEL_OUTPUTS) for stream in streams]
+        return [stream.reshape(panels, blocks, -1, lanes) for stream in streams]
 
 
-def count_words(kind: BlockType) -> list[int]:
-    """Count the words that a block has in each stream."""
+def count_words(kind: BlockType, streams: int) -> list[int]:
+    """Count the words that a block has in each of so many streams."""
     words = (kind.dtype.itemsize - kind.dtype["factors"].itemsize) // 4
-    return [len(range(stream, words, STREAMS)) for stream in range(STREAMS)]
+    return [len(range(stream, words, streams)) for stream in range(streams)]
 
 
 def _words_of(kind: BlockType, matrix: Blocks) -> npt.NDArray[np.uint32]:
     """A view. The factors are the first or the last field of a block."""
     start = kind.dtype[0].itemsize if kind.dtype[0] == kind.dtype["factors"] else 0
     raw = matrix[:, :, np.newaxis].view(np.uint8)
-    return raw[:, :, start : start + 4 * sum(count_words(kind))].view(np.uint32)
+    return raw[:, :, start : start + 4 * sum(count_words(kind, 1))].view(np.uint32)
 
 
-def _by_panel(values: npt.NDArray[Any]) -> npt.NDArray[Any]:
-    return values.reshape(-1, PANEL_OUTPUTS, *values.shape[1:]).transpose(0, 2, 3, 1)
+def _by_panel(values: npt.NDArray[Any], lanes: int) -> npt.NDArray[Any]:
+    return values.reshape(-1, lanes, *values.shape[1:]).transpose(0, 2, 3, 1)

@@ -3,10 +3,11 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 from llvmlite import ir
 
+from compute.exact.float32.compiled import integers
 from compute.exact.float32.compiled.instructions import (
     FEATURES,
     INT16,
@@ -18,13 +19,7 @@ from compute.exact.float32.compiled.instructions import (
     counted_loop,
     shuffle,
 )
-from compute.exact.quantized.matrix import PANEL_OUTPUTS
-
-INT8: Final = ir.IntType(8)
-WORDS: Final = ir.VectorType(INT32, PANEL_OUTPUTS)
-SHORTS: Final = ir.VectorType(INT16, 2 * PANEL_OUTPUTS)
-BYTES: Final = ir.VectorType(INT8, 4 * PANEL_OUTPUTS)
-HAS_AVX2: Final = "+avx2" in FEATURES
+from compute.exact.float32.compiled.integers import INT8
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,15 +61,20 @@ class Int:
     def cast(self, kind: Any) -> "Int":
         return Int(self.code, self.code.bitcast(self.value, kind))
 
+    def split(self, lane: Any) -> "Int":
+        """The bits of this vector, in lanes of another type."""
+        bits = self.value.type.count * self.value.type.element.width
+        return self.cast(ir.VectorType(lane, bits // lane.width))
+
     def pointer(self, kind: Any = INT8) -> Value:
         return self.code.inttoptr(self.value, kind.as_pointer())
 
     def load(self, kind: Any) -> "Int":
         return Int(self.code, self.code.load(self.pointer(kind), align=1))
 
-    def load_to_all(self) -> "Int":
+    def load_to_all(self, lanes: int) -> "Int":
         """Read the word at this address into all lanes."""
-        return Int(self.code, broadcast(self.code, self.load(INT32).value, PANEL_OUTPUTS))
+        return Int(self.code, broadcast(self.code, self.load(INT32).value, lanes))
 
     def store(self, value: Value) -> None:
         self.code.store(value, self.pointer(value.type), align=1)
@@ -90,27 +90,25 @@ class Int:
         return Int(self.code, write(self.value, operand.value))
 
 
+def add_byte_quads(total: Int, unsigned: Int, signed: Int) -> Int:
+    code = total.code
+    return Int(code, integers.add_byte_quads(code, total.value, unsigned.value, signed.value))
+
+
 def multiply_byte_pairs(unsigned: Int, signed: Int) -> Int:
-    """Multiply bytes, and add each two products to a short. Only AVX2 has it."""
-    factors = unsigned.cast(BYTES).value, signed.cast(BYTES).value
-    return Int(signed.code, call(signed.code, "x86.avx2.pmadd.ub.sw", SHORTS, *factors))
+    return Int(signed.code, integers.multiply_byte_pairs(signed.code, unsigned.value, signed.value))
 
 
 def multiply_shorts(a: Int, b: Int) -> Int:
-    """Multiply signed shorts, and add the two products of each word."""
-    if HAS_AVX2:
-        factors = a.cast(SHORTS).value, b.cast(SHORTS).value
-        return Int(a.code, call(a.code, "x86.avx2.pmadd.wd", WORDS, *factors))
-    a, b = a.cast(WORDS), b.cast(WORDS)
-    return (a << 16 >> 16) * (b << 16 >> 16) + (a >> 16) * (b >> 16)
+    return Int(a.code, integers.multiply_short_pairs(a.code, a.value, b.value))
 
 
 def multiply_bytes(a: Int, b: Int) -> Int:
     """Multiply signed bytes above -128, and add the four products of each word."""
     if "+dotprod" in FEATURES:
-        return _multiply_with_sdot(a.code, a.cast(BYTES).value, b.cast(BYTES).value)
-    a, b = a.cast(SHORTS), b.cast(SHORTS)
-    pairs = ((a << 8 >> 8) * (b << 8 >> 8) + (a >> 8) * (b >> 8)).cast(WORDS)
+        return _multiply_with_sdot(a.code, a.split(INT8).value, b.split(INT8).value)
+    a, b = a.split(INT16), b.split(INT16)
+    pairs = ((a << 8 >> 8) * (b << 8 >> 8) + (a >> 8) * (b >> 8)).split(INT32)
     return (pairs << 16 >> 16) + (pairs >> 16)
 
 
@@ -120,4 +118,4 @@ def _multiply_with_sdot(code: Code, a: Value, b: Value) -> Int:
     for lanes in (range(16), range(16, 32)):
         factors = shuffle(code, a, a, lanes), shuffle(code, b, b, lanes)
         sums.append(call(code, "aarch64.neon.sdot.v4i32.v16i8", half, half(None), *factors))
-    return Int(code, shuffle(code, sums[0], sums[1], range(PANEL_OUTPUTS)))
+    return Int(code, shuffle(code, sums[0], sums[1], range(8)))

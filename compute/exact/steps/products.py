@@ -12,7 +12,7 @@ from compute.exact.float32.compiled.products import (
 from compute.exact.float32.compiled.tiles import PANEL_WIDTH, ROW_TILE_PANELS
 from compute.exact.quantized.activations import INPUT_BYTES_MAX, write_rounding
 from compute.exact.quantized.blocks import BlockType
-from compute.exact.quantized.matrix import PANEL_OUTPUTS
+from compute.exact.quantized.layouts import TileKind
 from compute.exact.quantized.tiles import write_product
 from compute.exact.steps.table import VIEWERS, Operation, Step, Task, operands, view_floats
 
@@ -41,28 +41,30 @@ def float_product(type_name: str) -> Task:
 
 
 @cache
-def rounding(kind: BlockType) -> Task:
+def rounding(kind: BlockType, tiles: TileKind) -> Task:
     """Make the task that rounds x for each `quantized_product` of this type that follows."""
-    round_band = written()(partial(write_rounding, kind))
+    round_band = written()(partial(write_rounding, kind, tiles))
 
     def round_inputs(op: Operation, step: Step, band: int, _part: int) -> None:
         _, x, _ = operands(op, step, band)
         round_band(step.rounded + band * op.band_rows * op.x_width * INPUT_BYTES_MAX, x)
 
-    return Task(round_inputs, kind.name)
+    return Task(round_inputs, f"{kind.name}_{tiles.sums}")
 
 
 @cache
-def quantized_product(kind: BlockType) -> Task:
+def quantized_product(kind: BlockType, tiles: TileKind, streams: int) -> Task:
     """Make the task for a `QuantizedMatrix`."""
-    multiply_panel, block_weights = written()(partial(write_product, kind)), kind.weights
+    multiply_panel = written()(partial(write_product, kind, tiles, streams))
+    block_weights, lanes = kind.weights, tiles.lanes
 
     def multiply(op: Operation, step: Step, band: int, part: int) -> None:
         y, _, _ = operands(op, step, band)
         bias = view_floats(op.bias, (op.y_width,))
         inputs = step.rounded + band * op.band_rows * op.x_width * INPUT_BYTES_MAX
-        panels, blocks = -(-op.y_width // PANEL_OUTPUTS), op.x_width // block_weights
+        panels, blocks = -(-op.y_width // lanes), op.x_width // block_weights
+        matrix = op.weights, op.factors, blocks, panels, op.ahead_bytes
         for panel in range(panels * part // op.parts, panels * (part + 1) // op.parts):
-            multiply_panel(y, bias, inputs, op.weights, op.factors, blocks, panels, panel)
+            multiply_panel(y, bias, inputs, panel, *matrix)
 
-    return Task(multiply, kind.name)
+    return Task(multiply, f"{kind.name}_{tiles.sums}_{lanes}x{streams}")

@@ -86,11 +86,10 @@ class Recorder:
         invariant(bias.shape == (width,), "each output has a bias")
         rounded_for = None
         for part in parts:
-            if isinstance(part, QuantizedMatrix) and part.kind != rounded_for:
-                rounded_for = part.kind
-                self._record(
-                    products.rounding(part.kind), _Columns.of(y), _Columns.of(x), TILE_ROWS
-                )
+            if isinstance(part, QuantizedMatrix) and (part.kind, part.layout.tiles) != rounded_for:
+                rounded_for = part.kind, part.layout.tiles
+                rounding = products.rounding(*rounded_for)
+                self._record(rounding, _Columns.of(y), _Columns.of(x), TILE_ROWS)
             columns = slice(first, first + part.shape[1])
             self._multiply(_Columns.of(y, columns), _Columns.of(x), part, bias=bias[columns])
             first = columns.stop
@@ -164,7 +163,9 @@ class Recorder:
         if isinstance(matrix, QuantizedMatrix):
             parts = -(-matrix.words.nbytes // (_PART_BYTES * _PARTS_UNIT)) * _PARTS_UNIT
             fields |= {"weights": matrix.words, "factors": matrix.factors}
-            self._record(products.quantized_product(matrix.kind), y, x, TILE_ROWS, parts, **fields)
+            layout = matrix.layout
+            task = products.quantized_product(matrix.kind, layout.tiles, layout.streams)
+            self._record(task, y, x, TILE_ROWS, parts, ahead_bytes=layout.ahead_bytes, **fields)
         else:
             parts = -(-y.width // products.PART_COLUMNS)
             fields |= {"weights": _panels_of(matrix)}

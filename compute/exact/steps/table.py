@@ -36,6 +36,7 @@ OPERATION: Final = np.dtype(
         ("weights", "i8"),  # These three are addresses.
         ("factors", "i8"),
         ("bias", "i8"),
+        ("ahead_bytes", "i8"),  # As in a `Layout`.
         ("head_width", "i8"),
         ("layer", "i8"),
         ("sees_all", "i8"),  # Whether attention is that of an encoder.

@@ -1,6 +1,6 @@
 """The pretrained parts of networks since version 2: linear maps, to which LoRA adds, and norms."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 from math import prod
@@ -13,6 +13,7 @@ from compute.exact.float32.kernels import CACHE_LINE_BYTES, Kernels, aligned
 from compute.exact.float32.tape import FrozenMatrix, Node, Operations, constant
 from compute.exact.quantize import Float32s
 from compute.exact.quantized.blocks import block_type_of
+from compute.exact.quantized.layouts import PLAIN_LAYOUT, Layout
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.transformer.layers import Tensors, read_matrices, read_tensor, stack
 from compute.exact.transformer.lora import LoraFactors
@@ -75,6 +76,8 @@ class FrozenReader:
     kernels: Kernels
     tensors: Tensors
     epsilon: float
+    layouts: Callable[[str], Layout] = lambda _: PLAIN_LAYOUT
+    """For the name of a quantized type."""
     type_names: set[str] = field(default_factory=set)
     """Of the matrices that it has made."""
     _arena: _Arena = field(default_factory=_Arena)
@@ -87,7 +90,8 @@ class FrozenReader:
             if kind is None:  # The bits of a gradient depend on their being one matrix.
                 parts.append(self.kernels.pack(stack(list(run)).T, self._arena.allocate))
             else:
-                parts += [QuantizedMatrix.of(kind, own, self._arena.allocate) for own in run]
+                allocate, layout = self._arena.allocate, self.layouts(kind.name)
+                parts += [QuantizedMatrix.of(kind, own, allocate, layout) for own in run]
         self.type_names.update(part.type_name for part in parts)
         bias = np.concatenate([self.array(f"{name}.bias") for name in names]) if has_bias else None
         return FrozenLinear(parts, bias, places)

@@ -16,6 +16,7 @@ import numpy.typing as npt
 from compute.exact.float32.kernels import FLOAT_TYPES, SUM_BLOCK, Kernels
 from compute.exact.float32.modes import check_modes
 from compute.exact.quantized.blocks import BLOCK_TYPES
+from compute.exact.quantized.layouts import PLAIN_LAYOUT, Layout, TileKind
 from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.architecture import ROPE_DIVISORS, Architecture, Rope
 from compute.exact.transformer.bert import Bert
@@ -62,25 +63,38 @@ def check_gguf_types(type_names: Iterable[str]) -> None:
     numpy is no way out here: with billions of weights, it would take minutes for a token.
     """
     for name in type_names:
-        if not are_steps_right(GGUF_VERSION, name):
-            why = f"this machine's compiled code for {name} does not give the known results"
-            raise Unavailable("arithmetic_differs", why)
+        choose_layout(name)
+
+
+def choose_layout(type_name: str) -> Layout:
+    """Choose the fastest layout that passes the test of version 3. Raises as `check_gguf_types`."""
+    check_modes()
+    if layout := _test_steps(GGUF_VERSION, type_name):
+        return layout
+    why = f"this machine's compiled code for {type_name} does not give the known results"
+    raise Unavailable("arithmetic_differs", why)
 
 
 def are_steps_right(arithmetic: int, type_name: str) -> bool:
     """Tell whether compiled steps give the known hash here. Raises as `check_modes`."""
     check_modes()  # A wrong mode may pass, and must not be remembered as wrong code.
-    return _test_steps(arithmetic, type_name)
+    return _test_steps(arithmetic, type_name) is not None
 
 
-def hash_decoders(arithmetic: int, type_name: str, kernels: Kernels, has_steps: bool) -> str:
+def hash_decoders(
+    arithmetic: int,
+    type_name: str,
+    kernels: Kernels,
+    has_steps: bool,
+    layout: Layout = PLAIN_LAYOUT,
+) -> str:
     """Hash the results of small decoders whose matrices have this type."""
     trail = hashlib.sha256()
     for sizes in _DECODERS:
         if arithmetic == GGUF_VERSION:
             sizes = replace(sizes, is_gguf=True, rope=Rope(5e5, has_divisors=True))
         tensors = partial(seeded_tensor, sizes, type_name)
-        network = Llama(sizes, tensors, kernels, lambda _: has_steps)
+        network = Llama(sizes, tensors, kernels, lambda _: has_steps, lambda _: layout)
         if not sizes.is_gguf and type_name in ADAPTER_TYPES:
             factor = tensors("model.embed_tokens.weight")[:3]
             network = network.adapted({"model.layers.0.self_attn.o_proj": (factor, factor.T)})
@@ -100,21 +114,35 @@ def seeded_tensor(sizes: Architecture, type_name: str, name: str) -> npt.NDArray
 
 
 @cache
-def _test_steps(arithmetic: int, type_name: str) -> bool:
+def _test_steps(arithmetic: int, type_name: str) -> Layout | None:
+    """The layout of the first tiles that pass. So a processor that disagrees gets narrower ones."""
+    if type_name not in BLOCK_TYPES:
+        return _test_tiles(arithmetic, type_name)
+    from compute.exact.steps.tuning import list_tiles
+
+    passed = (_test_tiles(arithmetic, type_name, tiles) for tiles in list_tiles())
+    return next(filter(None, passed), None)
+
+
+def _test_tiles(arithmetic: int, type_name: str, tiles: TileKind | None = None) -> Layout | None:
+    """tiles: of quantized weights. Floats have only one layout."""
     try:
         from compute.exact.float32 import compiled
+        from compute.exact.steps.tuning import find_layout
 
-        found = hash_decoders(arithmetic, type_name, compiled, has_steps=True)
+        layout = find_layout(tiles) if tiles else PLAIN_LAYOUT
+        found = hash_decoders(arithmetic, type_name, compiled, has_steps=True, layout=layout)
         is_right = found == DECODER_HASHES[arithmetic][type_name]
         if is_right and (arithmetic == GGUF_VERSION or _encodes_as_tape(type_name, compiled)):
-            return True
+            return layout
         why = "calculate wrongly"
     except MemoryError:
         raise  # It says nothing about the code, so it is not remembered.
     except Exception as error:  # noqa: BLE001  A compiler can fail in any way.
         why = f"fail ({type(error).__name__}: {error})"
-    _log.warning("the compiled steps for weights in %s %s", type_name, why)
-    return False
+    what = f"{type_name} with the tiles for {tiles.name}" if tiles else type_name
+    _log.warning("the compiled steps for weights in %s %s", what, why)
+    return None
 
 
 def _decode(network: Llama) -> bytes:

@@ -16,6 +16,7 @@ from compute.exact.float32.cached import CacheLayout
 from compute.exact.float32.kernels import Kernels
 from compute.exact.float32.tape import Node, Operations, Tape, split_heads
 from compute.exact.quantize import Float32s, Int64s
+from compute.exact.quantized.layouts import PLAIN_LAYOUT, Layout
 from compute.exact.transformer.architecture import ROPE_DIVISORS, Architecture, unsupported
 from compute.exact.transformer.decoder import Caches, KeyValueCache, token_places
 from compute.exact.transformer.frozen import (
@@ -64,13 +65,15 @@ class Llama:
         tensors: Tensors,
         kernels: Kernels,
         has_steps: Callable[[str], bool] = lambda _: False,
+        layouts: Callable[[str], Layout] = lambda _: PLAIN_LAYOUT,
     ) -> None:
         """Read the weights. Raises Invalid(`pretrained_unsupported`).
 
         has_steps: whether weights of this type may run in compiled steps, in place of a tape.
+        layouts: gives that of a quantized type.
         """
         self.architecture, self._kernels = architecture, kernels
-        read = FrozenReader(kernels, tensors, architecture.epsilon)
+        read = FrozenReader(kernels, tensors, architecture.epsilon, layouts)
         rope = require(architecture.rope, "a decoder has rotary positions")
         self._speeds = rope_speeds(rope, architecture.head_width)
         if rope.has_divisors:

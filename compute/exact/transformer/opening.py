@@ -12,7 +12,7 @@ from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.known import check_arithmetic, checked_kernels
-from compute.exact.transformer.known_steps import are_steps_right, check_gguf_types
+from compute.exact.transformer.known_steps import are_steps_right, check_gguf_types, choose_layout
 from compute.exact.transformer.layers import Tensors
 from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.vit import Vit
@@ -48,7 +48,7 @@ def _open_for_texts(sizes: Architecture, tensors: Tensors, arithmetic: int) -> B
     if arithmetic == GGUF_VERSION:
         from compute.exact.float32 import compiled
 
-        network = Llama(sizes, tensors, compiled, has_steps)
+        network = Llama(sizes, tensors, compiled, has_steps, choose_layout)
         check_gguf_types(network.type_names)
         return network
     kind = Llama if sizes.is_decoder else Bert

@@ -14,8 +14,9 @@ from compute.exact.float32.tape import Node, Tape
 from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.steps.recording import Recorder
+from compute.exact.steps.tuning import list_tiles
 from compute.exact.transformer.known import check_arithmetic
-from compute.exact.transformer.known_steps import DECODER_HASHES, are_steps_right
+from compute.exact.transformer.known_steps import DECODER_HASHES, are_steps_right, choose_layout
 from tests.compute.exact.kernel_cases import Draw, bits, fenced
 
 
@@ -32,19 +33,19 @@ def draw_blocks(kind, draw, outputs, blocks):
     return matrix
 
 
-def check_product(kind, seed):
+def check_product(kind, seed, layout):
     draw = Draw(seed)
-    rows, outputs = draw.one_of((1, 1, 2, 5, 32, 33, 70)), draw.one_of((1, 7, 8, 9, 41))
+    rows, outputs = draw.one_of((1, 1, 2, 5, 32, 33, 70)), draw.one_of((1, 7, 8, 9, 16, 17, 41))
     blocks = draw.one_of((1, 2, 5))
     x, bias = draw.array(rows, blocks * kind.weights), draw.array(outputs)
     if seed % 3 == 0:
         x[-1] = draw.one_of((1, -1, 0, np.resize([127, 0.5, 1.5, -2.5], x.shape[1])))
-    matrix = QuantizedMatrix.of(kind, draw_blocks(kind, draw, outputs, blocks), fenced)
+    matrix = QuantizedMatrix.of(kind, draw_blocks(kind, draw, outputs, blocks), fenced, layout)
     recorder = Recorder()
     program = recorder.finish(recorder.frozen_linear(recorder.input(x.shape[1]), [matrix], bias))
     result = replace(program, row_work=1 << 30).run([x])
     expected = Tape(reference).frozen_linear(Node(x), [matrix], bias).value
-    assert np.array_equal(bits(result), bits(expected)), (kind.name, seed)
+    assert np.array_equal(bits(result), bits(expected)), (kind.name, seed, layout)
     assert not np.isfinite(result[~np.isfinite(x).all(axis=1)]).any()
 
 
@@ -72,6 +73,7 @@ if __name__ == "__main__":
         assert all(are_steps_right(2, name) for name in DECODER_HASHES[2])
         check_float16()
         for own in BLOCK_TYPES.values():
+            assert choose_layout(own.name).tiles == list_tiles()[0], "the fastest tiles fail"
             for number in range(30):
-                check_product(own, number)
+                check_product(own, number, choose_layout(own.name))
     print(compiled.INSTRUCTIONS)

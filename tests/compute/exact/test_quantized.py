@@ -7,7 +7,9 @@ import pytest
 from compute.exact.compiling import using_threads
 from compute.exact.quantized import reference
 from compute.exact.quantized.blocks import BLOCK_TYPES, dequantize
+from compute.exact.quantized.layouts import AVX2, AVX512, TILE_KINDS, Layout
 from compute.exact.quantized.matrix import QuantizedMatrix
+from compute.exact.steps.tuning import STREAMS
 from compute.exact.transformer.layers import read_tensor
 from compute.exact.transformer.seeded import seeded_blocks
 from p2p_aios.errors import Invalid
@@ -26,11 +28,13 @@ def test_weights_are_those_of_the_gguf_package(kind):
     assert np.array_equal(dequantize(kind, blocks), expected)
 
 
-def test_a_matrix_keeps_its_bytes_and_their_number(kind):
-    blocks = draw_blocks(kind, Draw(0), 40, 3)
-    matrix = QuantizedMatrix.of(kind, blocks)
+@pytest.mark.parametrize("streams", STREAMS)
+@pytest.mark.parametrize("tiles", [AVX2, AVX512], ids=["8", "16"])
+def test_a_matrix_keeps_its_bytes_and_their_number(kind, tiles, streams):
+    blocks = draw_blocks(kind, Draw(0), 48, 3)
+    matrix = QuantizedMatrix.of(kind, blocks, layout=Layout(tiles, streams))
     assert matrix.words.nbytes + matrix.factors.nbytes == blocks.nbytes
-    assert matrix.blocks(np.arange(40)).tobytes() == blocks.tobytes()
+    assert matrix.blocks(np.arange(48)).tobytes() == blocks.tobytes()
     some = np.array([39, 2, 2])
     assert np.array_equal(bits(matrix.columns(some)), bits(dequantize(kind, blocks[some])))
 
@@ -42,11 +46,14 @@ def test_a_product_is_within_a_percent_of_that_of_floats(kind):
     assert np.linalg.norm(error) < 0.01 * np.linalg.norm(expected)
 
 
-@pytest.mark.parametrize("threads", [1, 3])
-def test_compiled_products_give_the_bits_of_the_reference(kind, threads):
-    with using_threads(threads):
-        for seed in range(60):
-            check_product(kind, seed)
+@pytest.mark.parametrize("tiles", TILE_KINDS, ids=lambda tiles: tiles.name)
+def test_compiled_products_give_the_bits_of_the_reference(kind, tiles):
+    """Tiles run on any processor. Each type, and each kind of them, meets every number of streams."""
+    turn = list(BLOCK_TYPES).index(kind.name) + TILE_KINDS.index(tiles)
+    layout = Layout(tiles, STREAMS[turn % len(STREAMS)])
+    for seed in range(60):
+        with using_threads(1 + seed % 2 * 2):
+            check_product(kind, seed, layout)
 
 
 @pytest.mark.parametrize("value", [np.nan, np.inf, -np.inf])

@@ -12,10 +12,11 @@ from llvmlite import ir
 from compute.exact.float32.compiled.instructions import FEATURES, INT16, INT32, Code, Value, call
 
 INT8: Final = ir.IntType(8)
-HAS_AVX2: Final = "+avx2" in FEATURES
-HAS_AVX512: Final = {"+avx512f", "+avx512bw", "+avx512vl"} <= FEATURES
-HAS_WIDE_VNNI: Final = HAS_AVX512 and "+avx512vnni" in FEATURES
-HAS_VNNI: Final = HAS_WIDE_VNNI or "+avxvnni" in FEATURES
+_PRESENT: Final = {word[1:] for word in FEATURES if f"-{word[1:]}" not in FEATURES}
+HAS_AVX2: Final = "avx2" in _PRESENT
+HAS_AVX512: Final = {"avx512f", "avx512bw", "avx512vl"} <= _PRESENT
+HAS_WIDE_VNNI: Final = HAS_AVX512 and "avx512vnni" in _PRESENT
+HAS_VNNI: Final = HAS_WIDE_VNNI or "avxvnni" in _PRESENT
 """For 8 words at least."""
 _VNNI_TAKES_BYTES: Final = llvmlite.binding.llvm_version_info[0] >= 22
 
