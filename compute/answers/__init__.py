@@ -4,8 +4,8 @@
 the kinds. An `engine` answers many questions at once, and `receipts` are the signed results.
 
 The skills of a `transformer` are `embedding`, `chat` and `completion`; the last two share `writing`
-and its `caches`. `opening` makes a model of blobs, and `versions` chooses the rules of a claim.
-`formats` has the interface that turns the files of any model into skills.
+with its `caches` and `drafts`. `opening` makes a model of blobs, and `versions` chooses the rules
+of a claim. `formats` has the interface that turns the files of any model into skills.
 `openai_chat` and `selection` translate requests, and `envelopes` compares answers with receipts.
 
 A chat follows a `grammar` if it has a schema (`json_schemas`, `schema_values`, `schema_rules`) or

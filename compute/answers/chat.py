@@ -1,10 +1,13 @@
 """Chats with a decoder, and what completions share with them."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from copy import copy
 from typing import Any, Final
 
 from compute.answers import tools
+from compute.answers.drafts.choosing import open_drafters
+from compute.answers.drafts.drafter import Drafter
 from compute.answers.grammar import TokenGrammar, check_grammar, json_rule, list_narrowings
 from compute.answers.json_schemas import read_schema
 from compute.answers.narrowings import Narrowing
@@ -32,7 +35,7 @@ from compute.answers.writing import AnswerWriter, GrowingAnswer
 from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.decoder import Decoder, shared_length
 from compute.exact.transformer.sampling import TokenSampling
-from compute.pretrained.api import ROLES
+from compute.pretrained.api import ROLES, Pretrained
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import (
     CHAT_TOKENS_MAX,
@@ -83,7 +86,7 @@ def _chat_schema(message: Json, added: Json) -> Json:
 
 
 class WritingSkill(TransformerSkill, ABC):
-    """A `ModelSkill` whose answers grow by a token in each step."""
+    """A `ModelSkill` whose answers grow in steps."""
 
     input_schema: Json
     output_schema = record(
@@ -102,9 +105,15 @@ class WritingSkill(TransformerSkill, ABC):
         """Of a question, as canonical JSON."""
         return GGUF_INPUT_BYTES_MAX if self._arithmetic == GGUF_VERSION else LONG_INPUT_BYTES_MAX
 
-    def open_writer(self) -> AnswerWriter:
+    def open_drafters(self, draft: Pretrained | None = None) -> list[Drafter]:
+        """The default ones, and this draft model. Raises as `open_drafters`."""
+        return open_drafters(self.pretrained, draft)
+
+    def open_writer(self, drafters: Sequence[Drafter] | None = None) -> AnswerWriter:
+        """drafters: by default, those of `open_drafters`."""
+        drafters = self.open_drafters() if drafters is None else drafters
         decoder = self.pretrained.load(Decoder, self._arithmetic).adapted(self.factors())
-        return AnswerWriter(decoder, self.pretrained.coder, self._opening())
+        return AnswerWriter(decoder, self.pretrained.coder, self._opening(), drafters)
 
     @abstractmethod
     def begin(self, asked: ReadQuestion) -> GrowingAnswer:

@@ -1,5 +1,6 @@
 """Answers the questions to one model, in steps. No answer depends on what else is in a step."""
 
+import logging
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 from copy import copy
@@ -22,7 +23,8 @@ from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.models.registry import load_part
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.system.memory import require_memory
 from p2p_aios.types.agents import AgentKind
 from p2p_aios.types.answers import ANSWER_VERSION, ModelQuestion, Skill
 from p2p_aios.types.pretrained import PretrainedBase
@@ -31,10 +33,12 @@ from p2p_aios.units import Hash
 if TYPE_CHECKING:
     from compute.answers.chat import ChatSkill, WritingSkill
     from compute.answers.writing import AnswerWriter
+    from compute.pretrained.api import Pretrained
 
 WRITING: Final = (Skill.CHAT, Skill.COMPLETE)
 """These skills draw by a seed, and their answers come in pieces."""
 _KINDS: Final = {Skill.DECIDE: AgentKind.DECISION, Skill.RECOMMEND: AgentKind.RECOMMENDATION}
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,15 +145,17 @@ class Engine:
         self,
         model: OpenedModel | TrainedModel | PretrainedBase,
         arithmetic: int = transformer.VERSION,
+        draft: "Pretrained | None" = None,
     ) -> None:
         """Loads all that it needs. So a later Invalid is the fault of a question.
 
-        arithmetic: as in `skills_of`. Raises as `ModelFamily.outputs` and `find_base`.
+        arithmetic: as in `skills_of`. draft: a draft model, which is used if it fits this one.
+        Raises as `ModelFamily.outputs` and `find_base`.
         """
         self._skills, self._model = skills_of(model, arithmetic=arithmetic), model
         self._writer: AnswerWriter | None = None
         if writing := [self._skills[skill] for skill in WRITING if skill in self._skills]:
-            self._writer = cast("WritingSkill", writing[0]).open_writer()
+            self._writer = _open_writer(cast("WritingSkill", writing[0]), draft)
             _ = cast("WritingSkill", writing[-1]).pretrained
         elif isinstance(model, TrainedModel):
             model.family.outputs(model.parameters, np.zeros((1, model.features.width), np.int32))
@@ -212,13 +218,29 @@ class Engine:
         return step.require() if step.is_unavailable else step
 
 
+def _open_writer(skill: "WritingSkill", draft: "Pretrained | None") -> "AnswerWriter":
+    """A draft model that does not load is left out, since the answers are the same without it."""
+    from compute.answers.drafts.choosing import describe_misfit
+
+    drafters = None
+    if draft is not None and not describe_misfit(draft, skill.pretrained):
+        try:
+            both = draft.weights_bytes + skill.pretrained.weights_bytes
+            require_memory(both, "the model with its draft model", "choose a smaller draft model")
+            drafters = skill.open_drafters(draft)
+        except (AiosError, OSError, MemoryError) as fault:
+            log.warning("the draft model is left out: %s", str(fault) or type(fault).__name__)
+    return skill.open_writer(drafters)
+
+
 def _advance(writer: "AnswerWriter") -> dict[int, EngineStep]:
     told = {number: len(answer.text) for number, answer in writer.answers.items()}
     writer.advance()
     steps = {}
     for number, length in told.items():
         answer = writer.answers[number]
-        if answer.fault is not None:
+        # The text that a step has written before a fault goes out first, and the fault after it.
+        if answer.fault is not None and len(answer.text) == length:
             steps[number] = _refusal(answer.fault)
             writer.release(number)
         elif answer.output is not None:

@@ -10,6 +10,7 @@ Syntax: https://github.com/guidance-ai/llguidance/blob/main/docs/syntax.md
 import codecs
 import json
 from contextlib import suppress
+from copy import copy
 from functools import lru_cache
 from types import SimpleNamespace
 from typing import Final
@@ -127,6 +128,12 @@ class TokenGrammar:
         """Whether nothing can follow. The answer then needs no end token."""
         return self._matcher.is_stopped()
 
+    def fork(self) -> "TokenGrammar":
+        """A copy for drafts. It has a lexer of its own, so its work never counts for the answer."""
+        other = copy(self)
+        other._matcher, other._spelled = self._matcher.deep_copy(), list(self._spelled)
+        return other
+
     def take(self, token: int) -> None:
         """token: an allowed one."""
         if token not in self._stops:
@@ -150,6 +157,7 @@ class TokenGrammar:
         mask = np.unpackbits(packed, bitorder="little").view(np.bool_)
         allowed, may_end = mask[: self._vocabulary], mask[self._vocabulary]
         allowed[self._stops] = may_end
+        allowed.flags.writeable = False
         if not (self.is_complete or allowed.any()):
             raise unsupported("the model has no token with which the schema can go on")
         return allowed

@@ -1,10 +1,12 @@
-"""Writes the answers of many chats and completions together, a token in each step."""
+"""Writes the answers of many chats and completions together, a token or more in each step."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from compute.answers.caches import KeptCaches
+from compute.answers.drafts.drafter import Drafter
+from compute.answers.drafts.speculator import Speculator
 from compute.answers.grammar import TokenGrammar
 from compute.answers.skills import DECIMALS, Json
 from compute.exact.quantize import Float64s
@@ -51,27 +53,57 @@ class GrowingAnswer:
     """Its pass has overflowed, its grammar failed, or memory is short. Only this answer ends."""
 
     @property
+    def has_ended(self) -> bool:
+        return self.output is not None or self.fault is not None
+
+    @property
     def is_prompt_scored(self) -> bool:
         return self.echo is not None and self.alternatives is not None
 
 
 class AnswerWriter:
-    def __init__(self, decoder: Decoder, coder: TextCoder, opening: Tokens) -> None:
+    def __init__(
+        self, decoder: Decoder, coder: TextCoder, opening: Tokens, drafters: Sequence[Drafter] = ()
+    ) -> None:
         """opening: tokens with which most prompts begin."""
         self._decoder, self._coder = decoder, coder
         decoder.next_logits(opening, cache := KeyValueCache())
         self._kept = KeptCaches(cache, decoder.token_bytes)
+        self._speculator = Speculator(decoder, coder.stops, drafters) if drafters else None
         self.answers: dict[int, GrowingAnswer] = {}
 
     def release(self, number: int) -> None:
         """Forget an answer, whether it has ended or not."""
+        if self._speculator:
+            self._speculator.release(number)
         if (answer := self.answers.pop(number, None)) and answer.cache.tokens:
             self._kept.keep(answer.caller, answer.tokens[: answer.start], answer.cache)
 
     def advance(self) -> None:
-        """One pass for all: a token more for those that answer, a part of the others' prompts."""
-        if not (answers := self._admit()):
-            return
+        """One pass for all: tokens for those that answer, and a part of the others' prompts."""
+        answers = self._admit()
+        # A prompt keeps the processor busy, so drafts beside it would gain nothing.
+        are_prompts_read = all(len(answer.tokens) > answer.start for answer in answers.values())
+        if self._speculator and answers and are_prompts_read:
+            answers = self._pass_with_drafts(self._speculator, answers)
+        if answers:
+            self._pass(list(answers.values()))
+
+    def _pass_with_drafts(
+        self, speculator: Speculator, answers: dict[int, GrowingAnswer]
+    ) -> dict[int, GrowingAnswer]:
+        """Gives those for which it has failed."""
+        failed = dict(answers)
+        for number, logits in speculator.step(answers):
+            failed.pop(number, None)
+            if not (answer := answers[number]).has_ended:
+                try:
+                    self._take(answer, len(answer.tokens), logits)
+                except Invalid as fault:
+                    answer.fault = fault
+        return failed
+
+    def _pass(self, answers: Sequence[GrowingAnswer]) -> None:
         rests = [answer.tokens[len(answer.cache.tokens) :] for answer in answers]
         share = max(1, PROMPT_STEP // max(1, sum(len(rest) > 1 for rest in rests)))
         pieces = [rest[:share] for rest in rests]
@@ -88,25 +120,31 @@ class AnswerWriter:
                 except Invalid as fault:
                     answer.fault = fault
 
-    def _admit(self) -> list[GrowingAnswer]:
+    def _admit(self) -> dict[int, GrowingAnswer]:
         """Those that run, and in their order those for which there is memory now."""
-        held, admitted = 0, list[GrowingAnswer]()
-        for answer in self.answers.values():
-            size = cache_room(answer.end) * self._decoder.token_bytes
+        held, admitted = 0, dict[int, GrowingAnswer]()
+        drafting_bytes = self._speculator.token_bytes if self._speculator else 0
+        for number, answer in self.answers.items():
+            if answer.has_ended:
+                continue
+            size = cache_room(answer.end) * (self._decoder.token_bytes + drafting_bytes)
             if not answer.cache.tokens:
                 if admitted and RUNNING_ONE_OF * (held + size) > memory.free_bytes() + held:
                     break
                 try:
-                    self._open_cache(answer, size)
+                    self._open_cache(answer)
                 except Unavailable as fault:
                     answer.fault = fault.again()
                     continue
             held += size
-            admitted.append(answer)
+            admitted[number] = answer
         return admitted
 
-    def _open_cache(self, answer: GrowingAnswer, size: int) -> None:
+    def _open_cache(self, answer: GrowingAnswer) -> None:
         """Raises as `require_memory`. To shorten the answer would give another one."""
+        size = cache_room(answer.end) * self._decoder.token_bytes
+        if self._speculator and memory.with_margin(size) > memory.free_bytes():
+            self._speculator.give_way()
         self._kept.give_way(size)
         what = f"the attention cache for {answer.end:,} tokens"
         memory.require_memory(size, what, "shorten the prompt, or lower `max_tokens`")

@@ -24,7 +24,7 @@ from compute.pretrained.gguf.names import is_gguf_name
 from compute.pretrained.heads import CROSS_ENCODER
 from compute.pretrained.model import CheckModel, Pretrained, watching_loads
 from compute.pretrained.pairs import EncodedPair
-from compute.pretrained.room import memory_bytes
+from compute.pretrained.room import check_memory, memory_bytes
 from compute.pretrained.template import ChatMessage
 from compute.pretrained.text import ROLES, TextCoder
 from compute.pretrained.thoughts import has_thought

@@ -9,12 +9,13 @@ from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 
+from compute.answers.drafts.api import Speculator, open_draft, open_drafters
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import Float64s
 from compute.exact.transformer import VERSION
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
-from compute.exact.transformer.sampling import ChosenToken, TokenSampling, generate, repeat
+from compute.exact.transformer.sampling import ChosenToken, TokenSampling, repeat
 from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.api import (
     ChatMessage,
@@ -122,20 +123,26 @@ class Assistant:
         model: "Pretrained | TrainedModel | str | Path",
         *,
         arithmetic: int | None = None,
+        draft: Pretrained | str | Path | None = None,
         on_progress: OnStep = quietly,
     ) -> None:
         """model: also a fine-tuning, or its model folder.
         arithmetic: as for an `Embedder`, by default the model's newest. A fine-tuning follows its
         recipe instead. on_progress: as for `open_pretrained`, and also while it loads.
+        draft: a smaller model with the same tokens. It makes answers faster, and changes none.
 
-        Raises as `open_pretrained`, `Pretrained.load`, `load_model` and `find_base`.
+        Raises Invalid(`draft_misfit`), and as `open_pretrained`, `Pretrained.load`, `load_model`
+        and `find_base`.
         """
+        if isinstance(draft, str | Path):
+            draft = open_draft(draft, on_progress)
         tuned = None if isinstance(model, Pretrained) else _tuning_in(model)
         if tuned is None:
             self.pretrained = _opened(
                 cast(Pretrained | str | Path, model), check_decoder, on_progress
             )
             arithmetic = self.pretrained.arithmetic if arithmetic is None else arithmetic
+            drafters = open_drafters(self.pretrained, draft, on_progress)
             self._decoder = self.pretrained.load(Decoder, arithmetic, on_progress)
             self._id = self.pretrained.id
             _warn_of_head(self.pretrained)
@@ -145,10 +152,12 @@ class Assistant:
             self.pretrained = find_base(recipe.base, on_progress=on_progress)
             recipe.check_fit(self.pretrained.architecture)
             arithmetic, factors = recipe.arithmetic, recipe.factors(tuned.parameters)
+            drafters = open_drafters(self.pretrained, draft, on_progress)
             self._decoder = self.pretrained.load(Decoder, arithmetic, on_progress).adapted(factors)
             blobs = (*tuned.family.documents, write_parameters(tuned.parameters))
             self._id = sha256(b"".join(map(cid_of, blobs))).hexdigest()
         self._arithmetic, self._cache = arithmetic, KeyValueCache()
+        self._speculator = Speculator(self._decoder, self.pretrained.coder.stops, drafters)
         self._others: dict[tuple[str, int], Assistant] = {}
 
     def answer(
@@ -170,13 +179,11 @@ class Assistant:
         chosen: list[ChosenToken] = []
 
         def tokens() -> Iterator[int]:
-            for step in generate(self._decoder, prompt, sampling, self._cache):
+            for step in self._speculator.generate(prompt, sampling, self._cache, tokens_max):
                 chosen.append(step)
                 if step.token in coder.stops:
                     return
                 yield step.token
-                if len(chosen) >= tokens_max:
-                    return
 
         text = ""
         for piece in coder.decode_pieces(tokens()):

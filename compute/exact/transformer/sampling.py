@@ -43,19 +43,31 @@ class TokenSampling:
         if not isinstance(self.seed, int):
             raise Invalid("sampling_malformed", "seed must be an int")
 
+    @property
+    def is_greedy(self) -> bool:
+        return self.temperature < _GREEDY_BELOW
+
     def choose(self, logits: Float64s, position: int) -> int:
         """position: of the token in its sequence."""
-        if self.temperature < _GREEDY_BELOW:
+        if self.is_greedy:
             return int(logits.argmax())
         weights = EXP.at((logits - logits.max()) / self.temperature)
+        self.keep_likeliest(weights)
+        sums = np.cumsum(weights)
+        return int(np.searchsorted(sums, sums[-1] * self.draw(position), side="right"))
+
+    def keep_likeliest(self, weights: Float64s) -> None:
+        """Set the weights that `top_p` leaves out to 0."""
         if self.top_p < 1:
             ranked = np.sort(weights)[::-1]
             sums = np.cumsum(ranked)
             weights[weights < ranked[np.searchsorted(sums, self.top_p * sums[-1])]] = 0
-        sums = np.cumsum(weights)
+
+    def draw(self, position: int) -> float:
+        """The number from 0 to below 1 that chooses the token at this position."""
         named = b"aios/sampling" + self.seed.to_bytes(8, "big") + position.to_bytes(4, "big")
         draw = int.from_bytes(hashlib.sha256(named).digest()[:_DRAW_BYTES], "big")
-        return int(np.searchsorted(sums, sums[-1] * (draw / (1 << 8 * _DRAW_BYTES)), side="right"))
+        return draw / (1 << 8 * _DRAW_BYTES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +84,7 @@ def generate(
     decoder.architecture.check_tokens(prompt, before=1)
     tokens = list(prompt)
     places = range(len(prompt), decoder.architecture.context)
-    for chosen in _choose_all(
+    for chosen in choose_all(
         (decoder.next_logits(tokens, cache) for _ in places), places, sampling
     ):
         tokens.append(chosen.token)
@@ -89,12 +101,13 @@ def repeat(
     decoder.architecture.check_tokens(prompt)
     decoder.architecture.check_tokens(answer, before=len(prompt))
     logits = chain.from_iterable(decoder.logits([*prompt, *answer[:-1]], len(prompt) - 1))
-    return list(_choose_all(logits, range(len(prompt), len(prompt) + len(answer)), sampling))
+    return list(choose_all(logits, range(len(prompt), len(prompt) + len(answer)), sampling))
 
 
-def _choose_all(
+def choose_all(
     logits: Iterator[Float64s], places: range, sampling: TokenSampling
 ) -> Iterator[ChosenToken]:
+    """Choose the token at each place from its logits, which are taken only when they are due."""
     trail = hashlib.sha256()
     for row, place in zip(logits, places, strict=True):
         trail.update(canonical(row))
