@@ -97,18 +97,23 @@ def chat(
     text: Any = None,
     keep: Any = None,
     request: Mapping[str, Any] | None = None,
+    draft: Any = None,
     **options: Any,
 ) -> Any:
     """Get the `answer` to each prompt, or list of messages, in the column `text`.
 
     request: OpenAI's parameters, such as `max_tokens`. Its `messages` come before each row's own.
+    draft: with `local=True`, a smaller model with the same tokens. It changes only the speed.
     """
     if list_files(rows) and (request or text is not None):
         raise wrong_wish("a file has whole requests; for `text` or `request`, load it as a table")
     prompts, wishes = partial(read_prompts, request or {}), read_wishes(options)
     if not isinstance(request, Mapping | None):
         raise wrong_wish('`request` must be a dict, such as {"max_tokens": 20}')
-    return run_batch(BatchRequest("chat", prompts, rows, model, text, keep, wishes))
+    if draft is not None and not wishes.local:
+        raise wrong_wish("`draft` needs `local=True`; each worker chooses its own")
+    named = None if draft is None else str(draft)
+    return run_batch(BatchRequest("chat", prompts, rows, model, text, keep, wishes, draft=named))
 
 
 def train(

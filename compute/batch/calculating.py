@@ -91,15 +91,20 @@ def check_rows(
 
 
 def answer_rows(
-    spec: EngineSpec, blobs: Sequence[bytes], rows: Sequence[bytes], allowed: AllowedBases | None
+    spec: EngineSpec,
+    blobs: Sequence[bytes],
+    rows: Sequence[bytes],
+    allowed: AllowedBases | None,
+    draft: str | None = None,
 ) -> Sequence[RowResult]:
-    """Calculate rows. A bad one gets an error as its result.
+    """Calculate rows. A bad one gets an error as its result. draft: as in `RowTask.offer_draft`.
 
     Raises Invalid only if this machine cannot run the model, and Unavailable as `open_engine` and
     `check_overtime`. Unavailable(`memory_exhausted`) has `Trait.UNFIT`, and is never a result.
     """
     task = open_engine(spec, tuple(blobs), allowed)
     with _LARGE_TURN if is_large(spec.base) else _TURN, _naming_defects(spec):
+        task.offer_draft(draft)
         if is_large(spec.base):
             _load_alone(task)
         elif task not in _WITH_WEIGHTS:

@@ -49,10 +49,13 @@ def read_rows(
         first += len(block)
 
 
-def answer_own(task: RowTask, rows: Sequence[bytes]) -> Sequence[RowResult]:
+def answer_own(
+    task: RowTask, rows: Sequence[bytes], draft: str | None = None
+) -> Sequence[RowResult]:
     """Calculate rows with a model that this machine has opened. Raises as `answer_rows`."""
     if not task.model.runs_as_opened:
-        return answer_rows(task.spec, task.blobs, rows, None)
+        return answer_rows(task.spec, task.blobs, rows, None, draft)
+    task.offer_draft(draft)
     task.load()
     return task.answer(rows)
 

@@ -32,6 +32,7 @@ from compute.engines import find_task
 from compute.images.formats import ReaderVersion
 from compute.models.overtime import check_overtime
 from p2p_aios.errors import Invalid
+from p2p_aios.progress import OnStep
 from p2p_aios.tables.reader import ANY_PURPOSE
 from p2p_aios.types.answers import EMBEDDED_TOKENS_MAX, ModelQuestion
 from p2p_aios.types.brought import count_brought_mib
@@ -114,6 +115,13 @@ class RowTask(ABC):
     def is_sound(self, _value: bytes, /) -> bool:
         """Tell whether `write` can use the value of a result. An exception means that it cannot."""
         return True
+
+    def check_draft(self, _name: str, _on_progress: OnStep, /) -> None:
+        """Get a draft model, and refuse it unless it can be used. Raises as `open_draft`."""
+        raise Invalid("draft_misfit", "only chats can have a draft model")
+
+    def offer_draft(self, _name: str | None, /) -> None:  # noqa: B027
+        """Name the draft model for the following rows. A task that cannot use it ignores it."""
 
     def load(self) -> None:
         """Load the weights, so that their fault is never taken for that of a row."""

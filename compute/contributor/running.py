@@ -86,8 +86,8 @@ async def run_examiner(key: KeyPair, source: ChainSource, fee_max: Amount) -> No
 def prepare_offer(config: SiteConfig) -> WorkerOffer:
     """Check the settings, and open the pretrained models that they name. It needs no node.
 
-    Raises Invalid(`site_config_malformed`), and as `StudyConsent.validate`, `accept_bases` and
-    `check_tunable`.
+    Raises Invalid(`site_config_malformed`), and as `StudyConsent.validate`, `accept_bases`,
+    `check_draft` and `check_tunable`.
     """
     if why := config.find_conflict():
         raise Invalid("site_config_malformed", why)
@@ -96,6 +96,8 @@ def prepare_offer(config: SiteConfig) -> WorkerOffer:
         config.studies.validate(consent, needs_approval=config.needs_approval)
     bases = _accept(consent.bases)
     models = _accept(config.batches.bases) if config.batches else None
+    if config.batches and config.batches.draft is not None:
+        _check_draft(config.batches.draft, config.batches.bases)
     check_tunable(kinds, consent.bases, consent.device)
     capacity = config.choose_capacity()
     may_grow = config.capacity is None and config.cluster is not None
@@ -117,6 +119,15 @@ def _accept(allowed: AllowedBases) -> AcceptedBases | None:
     from compute.pretrained.api import accept_bases
 
     return accept_bases(allowed)
+
+
+def _check_draft(name: str, allowed: AllowedBases) -> None:
+    from compute.answers.drafts.api import check_draft, open_draft
+    from compute.pretrained.api import open_base
+
+    draft = open_draft(name)
+    if not (allowed.owners or allowed.brought_mib):  # Their models are not known yet.
+        check_draft(draft, [open_base(model) for model in allowed.models])
 
 
 async def _find_source(config: SiteConfig, key: KeyPair, token: str | None) -> ChainSource:

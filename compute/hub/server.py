@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import trio
 from starlette.applications import Starlette
 
-from compute.answers.api import Engine
+from compute.answers.api import WRITING, Engine
 from compute.hub.access import ApiKey, HubAccess, parse_origin
 from compute.hub.acting.file import ListedTools
 from compute.hub.acting.opening import open_toolboxes
@@ -29,6 +29,10 @@ from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.rpc.api import AccessControl, RpcConfig, RpcLimits, host_name, listen, serve_app
 from p2p_aios.sdk import Client
+
+if TYPE_CHECKING:
+    from compute.answers.chat import WritingSkill
+    from compute.pretrained.api import Pretrained
 
 CONNECTIONS_MAX: Final = 768
 """Below the usual limit of open files."""
@@ -53,6 +57,8 @@ class HubSettings:
     """Of other sites whose pages may call it (CORS); `*` stands for all."""
     tools: Mapping[str, ListedTools] = field(default_factory=dict)
     """By the name of the chat agent that uses them itself."""
+    draft: "Pretrained | None" = None
+    """A draft model, for each agent that writes with the same tokens. It changes no answer."""
 
     def check(self) -> None:
         """Raises Invalid: `hub_exposed`, `url_malformed`."""
@@ -87,11 +93,13 @@ async def serve_hub(
     `client` is private and callers need no key, it logs a warning.
 
     Raises Invalid(`agent_ambiguous`), Unavailable(`port_unavailable`), and as `HubSettings.check`,
-    `Engine`, `open_toolboxes` and `keeping_vouchers`.
+    `check_draft`, `Engine`, `open_toolboxes` and `keeping_vouchers`.
     """
     settings.check()
     if len({agent.name for agent in agents}) < len(agents):
         raise Invalid("agent_ambiguous", "two of the agents have the same name")
+    if settings.draft is not None:
+        _check_draft(settings.draft, agents)
     config = RpcConfig(settings.host, settings.port, limits=_LIMITS)
     async with AsyncExitStack() as stack:
         listeners = [] if settings.is_stdio else await listen(config)
@@ -106,7 +114,7 @@ async def serve_hub(
         hub = Hub(agents, url, HubAccess(url, settings.keys, settings.is_public, settings.origins))
         nursery = await stack.enter_async_context(trio.open_nursery())
         nursery.start_soon(hub.kept.run)
-        start = partial(_start, hub, settings.replicas, nursery)
+        start = partial(_start, hub, settings, nursery)
         for agent in agents:
             await start(agent, agent.served)
             if client is not None and (agent.entry or agent.channel):
@@ -138,13 +146,25 @@ _LIMITS: Final = RpcLimits(
 )
 
 
+def _check_draft(draft: "Pretrained", agents: Sequence[HubAgent]) -> None:
+    from compute.answers.drafts.api import check_draft
+
+    skills = [agent.served.first_skill for agent in agents]
+    writing = [cast("WritingSkill", skill) for skill in skills if skill.skill in WRITING]
+    check_draft(draft, [skill.pretrained for skill in writing])
+
+
 async def _start(
-    hub: Hub, replicas: int, nursery: trio.Nursery, agent: HubAgent, served: ServedModel
+    hub: Hub, settings: HubSettings, nursery: trio.Nursery, agent: HubAgent, served: ServedModel
 ) -> None:
+    replicas = settings.replicas
     open_engine = open_replica if replicas else Engine
     on_batch = hub.metrics.batches.labels(agent.name).observe
     served.batcher = Batcher(
-        partial(open_engine, served.model), served.limits, replicas or 1, on_batch
+        partial(open_engine, served.model, draft=settings.draft),
+        served.limits,
+        replicas or 1,
+        on_batch,
     )
     await nursery.start(served.batcher.run)
     if (older := served.in_first_pass) is not None:

@@ -60,6 +60,7 @@ class BatchRequest:
     positive: Any = None
     threshold: float | None = None
     columns: Any = None
+    draft: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +114,7 @@ def run_batch(request: BatchRequest) -> Any:
         if wishes.quote:
             return _quote(call, batch, price_only=True)[0]
         if wishes.local:
-            bad_rows = batch.run_here(_show_rows(call, batch)).bad_rows
+            bad_rows = batch.run_here(_show_rows(call, batch), request.draft).bad_rows
         else:
             bad_rows = _buy(call, batch, source)
         if bad_rows:

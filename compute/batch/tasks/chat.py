@@ -6,6 +6,7 @@ grammars.
 """
 
 import json
+import logging
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
@@ -27,6 +28,7 @@ from compute.answers.api import (
     with_usual_messages,
 )
 from compute.answers.chat import ChatSkill
+from compute.answers.drafts.api import check_draft, open_draft
 from compute.answers.skills import (
     NUMBER_MAX,
     SEED,
@@ -52,7 +54,8 @@ from compute.batch.task import BYTES_PER_TOKEN, FRAME_BYTES, RowTask
 from compute.batch.writing import AnsweredBlocks, WrittenOutput, find_error
 from compute.exact.transformer.architecture import TERMS_MAX, Architecture
 from compute.models.overtime import check_overtime
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.progress import OnStep
 from p2p_aios.types.answers import ModelQuestion, Skill
 
 URL: Final = "/v1/chat/completions"
@@ -72,6 +75,7 @@ _TOKEN_BYTES: Final = 64
 _LOGPROB_BYTES: Final = 256
 _CALL_BYTES: Final = 160
 """The frame of a tool call, with the longest name."""
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +92,7 @@ class ChatTask(RowTask):
     older_versions = (2, 3)
     older_difference = "which follows schemas and tools less fully"
     suffixes = (".jsonl",)
+    _draft: str | None = None
 
     @property
     def answers(self) -> int:
@@ -157,6 +162,14 @@ class ChatTask(RowTask):
         frames = 2 * FRAME_BYTES + (CALLS_MAX * _CALL_BYTES if "tools" in arguments else 0)
         return self._answer_tokens(arguments) * (_TOKEN_BYTES + listed * _LOGPROB_BYTES) + frames
 
+    def check_draft(self, name: str, on_progress: OnStep) -> None:
+        check_draft(open_draft(name, on_progress), [self.skill.pretrained])
+
+    def offer_draft(self, name: str | None) -> None:
+        if name != self._draft:
+            self.unload()
+            vars(self)["_draft"] = name
+
     def load(self) -> None:
         _ = self.skill, self._engine
 
@@ -223,7 +236,13 @@ class ChatTask(RowTask):
 
     @cached_property
     def _engine(self) -> Engine:
-        return Engine(self.model)
+        draft = None
+        if self._draft is not None:
+            try:
+                draft = open_draft(self._draft)
+            except (AiosError, OSError) as fault:  # Not every machine of a worker may have it.
+                log.warning("the draft model is left out: %s", fault)
+        return Engine(self.model, draft=draft)
 
     def _answer_tokens(self, arguments: Json) -> int:
         most = self.skill.context if self.knows_work else TERMS_MAX

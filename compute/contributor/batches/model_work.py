@@ -26,6 +26,7 @@ class ModelWork:
     spec: EngineSpec
     blobs: tuple[bytes, ...] = field(compare=False)
     allowed: AllowedBases
+    draft: str | None = None
     checked_rows: int = field(default=0, compare=False)
 
     def __call__(self, rows: Sequence[bytes], part_rows: int) -> Sequence[RowResult]:
@@ -35,7 +36,7 @@ class ModelWork:
         if part_rows > self.checked_rows:
             check_rows(self.spec, self.blobs, part_rows, self.allowed)
             self.checked_rows = part_rows
-        return answer_rows(self.spec, self.blobs, rows, self.allowed)
+        return answer_rows(self.spec, self.blobs, rows, self.allowed, self.draft)
 
 
 class ActorKey:

@@ -45,8 +45,9 @@ def share_part(
     inputs: Sequence[bytes],
     allowed: AllowedBases,
     key: PartKey | None,
+    draft: str | None = None,
 ) -> bytes:
-    """Calculate the output of a part. key: that of a confidential one.
+    """Calculate the output of a part. key: that of a confidential one. draft: as in `BatchConsent`.
 
     Raises as `PartCodec`, `PartCipher` and `ActorPool.wait`, and as `ModelWork` if no machine
     succeeds.
@@ -54,18 +55,22 @@ def share_part(
     if key is None:
         codec = PartCodec(part)
         opened = OpenedPart(part, codec.decode_rows(inputs[0]), tuple(inputs[1:]))
-        return codec.encode_results(_calculate(pool, opened, allowed, None))
+        return codec.encode_results(_calculate(pool, opened, allowed, None, draft))
     cipher = PartCipher(part, key)
-    return cipher.encode_results(_calculate(pool, cipher.open(inputs), allowed, ActorKey()))
+    return cipher.encode_results(_calculate(pool, cipher.open(inputs), allowed, ActorKey(), draft))
 
 
 def _calculate(
-    pool: ActorPool, opened: OpenedPart, allowed: AllowedBases, key: ActorKey | None
+    pool: ActorPool,
+    opened: OpenedPart,
+    allowed: AllowedBases,
+    key: ActorKey | None,
+    draft: str | None,
 ) -> Sequence[RowResult]:
     part = opened.part
     title = base.title if (base := part.spec.fetched_base) else ""
     shown = RunningPart(part.batch, part.part, part.rows, title, Millis(time.time_ns() // 10**6))
-    work = ModelWork(part.spec, opened.blobs, allowed)
+    work = ModelWork(part.spec, opened.blobs, allowed, draft)
     run = PartRun(WorkKind.BATCH, (part.batch, part.spec), work, shown)
     if key is not None:
         run.work = EncryptedWork(part.spec, b"")

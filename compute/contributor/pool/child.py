@@ -55,7 +55,8 @@ class PoolChild:
             return self._trainings.answer(self._open_pool(), part, inputs, key)
         if part.spec.brought_mib:
             inputs = (inputs[0], *self._recall_model(part.spec.blobs, inputs[1:]))
-        return share_part(self._open_pool(), part, inputs, self._consent.bases, key)
+        consent = self._consent
+        return share_part(self._open_pool(), part, inputs, consent.bases, key, consent.draft)
 
     def train(self, part: TrainingPart) -> None:
         self._trainings.calculate(self._open_pool(), part)

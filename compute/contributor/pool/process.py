@@ -37,6 +37,8 @@ class BatchConsent:
     """Models without a pretrained base need no entry, but brought ones need its `brought_mib`."""
     threads: int | None = None
     """For batches, and as many for trainings. By default one, and on Ray one for each CPU."""
+    draft: str | None = None
+    """A draft model for the chats of the models whose tokens it shares. It changes no result."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -147,8 +147,13 @@ class FileBatch:
         """Add up what all its runs have paid and locked."""
         return self._journal.cost()
 
-    def run_here(self, on_rows: OnBatchRows = lambda *_: None) -> BatchSummary:
-        """Calculate on this machine. The output has the same bytes as that of `run`."""
+    def run_here(
+        self, on_rows: OnBatchRows = lambda *_: None, draft: str | None = None
+    ) -> BatchSummary:
+        """Calculate on this machine. The output has the same bytes as that of `run`.
+
+        draft: the name of a draft model for chats. Raises as `RowTask.check_draft`.
+        """
 
         def calculate() -> Iterator[Sequence[RowResult]]:
             done, spool = 0, self._spool
@@ -158,18 +163,20 @@ class FileBatch:
                 step = max(self.task.rows_together, -(-len(rows) // steps))
                 for start in range(0, len(rows), step):
                     on_rows(done + start, spool.count)
-                    yield answer_own(self.task, rows[start : start + step])
+                    yield answer_own(self.task, rows[start : start + step], draft)
                 done += len(rows)
 
         output = self._open_output()
         output.require_place()
+        if draft is not None:
+            self.task.check_draft(draft, self.on_step)
         self._read(is_sent=False)
         self._warn(*self._reading_notes)
         if self._spool.count and is_large(self.task.spec.base):
             from compute.pretrained.api import watching_loads  # Tables start sooner without it.
 
             with watching_loads(self.on_step):
-                answer_own(self.task, ())
+                answer_own(self.task, (), draft)
         written = output.write(calculate())
         self._close_output(self._record, written)
         return summarize(self._out, written, None)

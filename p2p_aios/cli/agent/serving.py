@@ -18,7 +18,7 @@ from p2p_aios.cli.agent.options import (
 )
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, signing_name, unlock
-from p2p_aios.cli.shell.bases import fetch_base_of
+from p2p_aios.cli.shell.bases import DraftOption, fetch_base_of, fetch_draft
 from p2p_aios.cli.shell.clusters import RayTokenOption, check_cluster
 from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.progress import open_steps
@@ -134,6 +134,7 @@ def serve(
         Path | None,
         typer.Option(metavar="FILE", help="TOML with the MCP servers and agents that a chat uses."),
     ] = None,
+    draft: DraftOption = None,
     key: KeyOption = "default",
     passphrase_file: PassphraseOption = None,
 ) -> None:
@@ -146,6 +147,7 @@ def serve(
     aios agent serve intents --listen 127.0.0.1:8700
     aios agent serve HuggingFaceTB/SmolLM2-135M-Instruct
     aios agent serve ./smollm2-1.7b-instruct-q4_k_m.gguf
+    aios agent serve ./large.gguf --draft ./small.gguf
     aios agent serve model.onnx
     aios agent serve income intents --stdio
     aios agent serve assistant loans --tools tools.toml
@@ -169,6 +171,7 @@ def serve(
             fetch_base_of(agent.served.trained.features)
         if isinstance(model := agent.served.model, OpenedModel):
             warn(*(f"{agent.name}: {note}" for note in model.notes))
+    settings = replace(settings, draft=fetch_draft(draft))
     log_to_stderr()
     # The libraries of the protocols may log what a caller has sent.
     for library in ("mcp", "client", "httpx", "httpx2"):

@@ -23,6 +23,7 @@ from p2p_aios.cli.model.options import (
     split_columns,
 )
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, is_confirmed, unlock
+from p2p_aios.cli.shell.bases import DraftOption
 from p2p_aios.cli.shell.display import emit_either, emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import make_command, new_group
@@ -118,9 +119,18 @@ def _make_command(task: str, entry: TaskEntry) -> Callable[..., None]:
             **rule,
         )
 
+    def with_draft(
+        flags: BatchFlags, secrecy: ConfidentialFlags, draft: DraftOption = None
+    ) -> None:
+        if draft is not None and not flags.is_local:
+            raise typer.BadParameter("--draft needs --local; each worker chooses its own")
+        _run(task, flags, secrecy, draft)
+
     def plain(flags: BatchFlags, secrecy: ConfidentialFlags) -> None:
         _run(task, flags, secrecy)
 
+    if task == "chat":
+        return spread(with_draft)
     if entry.options == "text":
         return spread(on_texts)
     return spread(with_decision) if entry.options == "decision" else spread(plain)
@@ -149,7 +159,13 @@ for _name, _entry in TASKS.items():
 app.command()(train)
 
 
-def _run(task: str, flags: BatchFlags, secrecy: ConfidentialFlags, **options: Any) -> None:
+def _run(
+    task: str,
+    flags: BatchFlags,
+    secrecy: ConfidentialFlags,
+    draft: str | None = None,
+    **options: Any,
+) -> None:
     from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch, require_batches
 
     check_quoting(is_quote=flags.is_quote, is_local=flags.is_local)
@@ -165,7 +181,7 @@ def _run(task: str, flags: BatchFlags, secrecy: ConfidentialFlags, **options: An
             batch = stack.enter_context(opening)
         if key is None:
             with _show_progress(batch, "checking the input") as on_rows:
-                summary = batch.run_here(on_rows)
+                summary = batch.run_here(on_rows, draft)
             _tell_summary(summary, None)
         elif flags.is_quote:
             _tell_quote(_quote(batch, key, terms, price_only=True), terms)

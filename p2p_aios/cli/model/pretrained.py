@@ -13,6 +13,7 @@ import typer
 from p2p_aios.cli.agent.options import is_pretrained_name
 from p2p_aios.cli.model.options import ModelFlags, refuse_unexported
 from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.bases import DraftOption
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
@@ -83,6 +84,7 @@ def chat(
     tokens_max: Annotated[
         int, typer.Option("--max-tokens", min=1, help="Length of the longest answer.")
     ] = 256,
+    draft: DraftOption = None,
 ) -> None:
     """Chat with a language model. Every machine gives the same answers.
 
@@ -93,6 +95,7 @@ def chat(
     aios model chat HuggingFaceTB/SmolLM2-135M-Instruct
     aios model chat assistant
     aios model chat ./smollm2-1.7b-instruct-q4_k_m.gguf
+    aios model chat ./large.gguf --draft ./small.gguf
     aios model chat ./my-model -m "Name three colours." --temperature 0.7 --seed 1 --json
     """
     from compute.pretrained.api import check_chats
@@ -107,7 +110,7 @@ def chat(
     tuned = ModelFlags().load(model) if _is_trained(model) else None
     with open_steps() as show:
         opened = tuned or open_pretrained(model, on_progress=show, check=check_chats)
-        assistant = Assistant(opened, on_progress=show)
+        assistant = Assistant(opened, draft=draft, on_progress=show)
     is_typed = message is None and sys.stdin.isatty()
     on_text = (lambda _: None) if current().is_json else say_piece
     history = [] if system is None else [{"role": "system", "content": system}]

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -17,6 +17,15 @@ if TYPE_CHECKING:
     from compute.pretrained.api import CheckModel, Pretrained
 
 LABEL_HELP: Final = "The column to predict. Chats in a common form need none."
+DraftOption = Annotated[
+    str | None,
+    typer.Option(
+        "--draft",
+        metavar="MODEL",
+        help="A smaller model with the same tokens, whose guesses make chats faster. It changes "
+        "no answer.",
+    ),
+]
 
 
 def allowed_bases(names: Sequence[str], parameters_max: int = OWNER_PARAMETERS) -> AllowedBases:
@@ -39,6 +48,16 @@ def fetch_allowed(allowed: AllowedBases) -> AcceptedBases | None:
 
     with open_steps() as show:
         return accept_bases(allowed, show)
+
+
+def fetch_draft(name: str | None) -> "Pretrained | None":
+    """Get the model of --draft, if there is one. Raises as `open_draft`."""
+    if name is None:
+        return None
+    from compute.answers.drafts.api import open_draft
+
+    with open_steps() as show:
+        return open_draft(name, show)
 
 
 def fetch_base_of(features: "FeaturesDocument") -> None:

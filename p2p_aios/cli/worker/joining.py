@@ -10,7 +10,7 @@ import trio
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
-from p2p_aios.cli.shell.bases import fetch_allowed
+from p2p_aios.cli.shell.bases import fetch_allowed, fetch_draft
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import print_progress
 from p2p_aios.cli.shell.session import current, reopen_session
@@ -138,6 +138,7 @@ def _prepare(config: "SiteConfig", app: AppOptions) -> "SiteConfig":
     fetch_allowed(config.consent.bases)
     if config.batches:
         fetch_allowed(config.batches.bases)
+        fetch_draft(config.batches.draft)
     return config
 
 

@@ -9,8 +9,9 @@ from typer import Option
 
 from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, CAPACITY_MAX, USUAL_KINDS
 from p2p_aios.cli.shell.arguments import checked
-from p2p_aios.cli.shell.bases import allowed_batches
+from p2p_aios.cli.shell.bases import DraftOption, allowed_batches
 from p2p_aios.cli.worker.options import FeeMaxOption
+from p2p_aios.system.paths import with_folders
 from p2p_aios.types.brought import BROUGHT_MIB_MAX
 
 if TYPE_CHECKING:
@@ -109,6 +110,7 @@ class BatchConsentOptions:
             "together. Default: one for each core that your machines offer; 1 without Ray.",
         ),
     ] = None
+    draft: DraftOption = None
     min_price: Annotated[
         str | None,
         Option(
@@ -124,9 +126,12 @@ class BatchConsentOptions:
 
         if self.allow_batch:
             bases = checked(allowed_batches)(self.allow_batch, parameters_max)
-            return BatchConsent(replace(bases, brought_mib=self.brought_mib), self.threads)
+            draft = None if self.draft is None else with_folders([self.draft], Path())[0]
+            return BatchConsent(replace(bases, brought_mib=self.brought_mib), self.threads, draft)
         if self.brought_mib:
             raise typer.BadParameter("--brought-mib needs --allow-batch, such as `tables`")
         if self.threads:
             raise typer.BadParameter("--threads needs --allow-batch")
+        if self.draft is not None:
+            raise typer.BadParameter("--draft needs --allow-batch")
         return None
