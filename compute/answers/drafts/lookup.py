@@ -15,8 +15,8 @@ PLACES_MAX: Final = 256
 """So many of the latest places of the last token are compared."""
 _LENGTHS: Final = (1, 2, 3, 4, 6, 10, 20)
 """The shortest match of each grade, in tokens."""
-_AGREED: Final = (0.15, 0.3, 0.45, 0.55, 0.7, 0.8, 0.9)
-_DISPUTED: Final = (0.1, 0.2, 0.3, 0.35, 0.4, 0.45, 0.5)
+_AGREED: Final = (0.15, 0.3, 0.5, 0.7, 0.8, 0.85, 0.9)
+_DISPUTED: Final = (0.1, 0.1, 0.15, 0.2, 0.25, 0.3, 0.4)
 """The priors if all longest matches go on alike, and if they do not."""
 _BACK: Final = np.arange(1, _LENGTHS[-1] + 1)
 

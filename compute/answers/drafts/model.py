@@ -21,10 +21,13 @@ READ_PER_TOKEN_MAX: Final = 16
 """It leaves a text alone if it would have to read more for each token that can still come."""
 CACHE_ONE_OF: Final = 4
 """The cache of a text takes at most one part in so many of the free memory."""
-_GRADES: Final = 8
+_GREEDY_PRIORS: Final = (0.15, 0.3, 0.4, 0.55, 0.6, 0.7, 0.85, 0.95)
+_DRAWN_PRIORS: Final = (0.05, 0.1, 0.15, 0.25, 0.35, 0.45, 0.6, 0.9)
+"""By its own confidence, in equal steps: at temperature 0, and with a draw."""
+_GRADES: Final = len(_GREEDY_PRIORS)
 _NEGLIGIBLE: Final = 10.0
 """A token whose logit lies so far below the largest, after the temperature, is left out."""
-_BLUR: Final = 0.1
+_BLUR: Final = 0.2
 """About how far the cumulative probabilities of the two models lie apart."""
 
 
@@ -39,8 +42,7 @@ class _Followed:
 class ModelDrafter:
     """A `ReadingDrafter`. It need not be exact, and uses the C library freely."""
 
-    priors = tuple((grade + 1) / (_GRADES + 1) for grade in range(_GRADES)) * 2
-    """By its own confidence: at temperature 0, and then with a draw."""
+    priors = _GREEDY_PRIORS + _DRAWN_PRIORS
 
     def __init__(self, decoder: Decoder, vocabulary: int) -> None:
         """vocabulary: of the large model. Either may have some tokens that the other lacks."""
@@ -133,8 +135,8 @@ def _choose(draft: Draft, logits: Float64s) -> Guess | None:
 def _estimate_chances(weights: Float64s, sampling: TokenSampling, position: int) -> Float64s:
     """For each token, the chance that the large model's draw will hit it.
 
-    The draw is known, but the large model's intervals lie a little elsewhere. So a wide interval
-    beside the draw is a better guess than a narrow one that has it.
+    The draw is known, but the large model's intervals lie a little elsewhere. So a guess is sure
+    only if its interval reaches far to both sides of the draw.
     """
     sampling.keep_likeliest(weights)
     edges = np.concatenate([[0], np.cumsum(weights)]) / weights.sum()

@@ -22,7 +22,9 @@ _PRIOR_GUESSES: Final = 4
 _FASTER: Final = 0.8
 """A time that falls to this share of itself shows that all others are out of date."""
 _HOPED_ROWS: Final = 16
-"""Until more rows are measured, a pass is taken to cost its rows and so many more."""
+_HOPED_SHARE: Final = 0.9
+"""Beyond what is measured, a row is taken to cost this share of a measured one, and at least as
+much as if reading the weights cost `_HOPED_ROWS` rows."""
 _SPEEDUP_STEPS: Final = 32
 _AHEAD_ROWS: Final = 4
 """Kernels take rows in tiles. So the cost of a row is spread over up to so many."""
@@ -61,7 +63,10 @@ class Timings:
             if timing.trusted_until >= self._step
         )
         rows, seconds = map(list, zip((0, 0.0), *known, strict=True))
-        seconds.append(seconds[-1] * (1 + rows_max / (rows[-1] + _HOPED_ROWS)))
+        row_s = seconds[-1] / (rows[-1] + _HOPED_ROWS)
+        if len(known) > 1:
+            row_s = max(row_s, _HOPED_SHARE * (seconds[-1] - seconds[1]) / (rows[-1] - rows[1]))
+        seconds.append(seconds[-1] + rows_max * row_s)
         rows.append(rows[-1] + rows_max)
         rising = np.minimum.accumulate(seconds[::-1])[::-1]
         return np.interp(np.arange(rows_max + 1), rows, rising)
