@@ -48,7 +48,7 @@ def test_a_product_is_within_a_percent_of_that_of_floats(kind):
 
 @pytest.mark.parametrize("tiles", TILE_KINDS, ids=lambda tiles: tiles.name)
 def test_compiled_products_give_the_bits_of_the_reference(kind, tiles):
-    """Tiles run on any processor. Each type, and each kind of them, meets every number of streams."""
+    """Tiles run on any processor. The cases take turns with the numbers of streams."""
     turn = list(BLOCK_TYPES).index(kind.name) + TILE_KINDS.index(tiles)
     layout = Layout(tiles, STREAMS[turn % len(STREAMS)])
     for seed in range(60):
