@@ -8,6 +8,7 @@ from functools import cache
 from typing import Any, Final
 
 from numba import types
+from numba.core import cgutils
 
 from compute.exact.float32.cached import BLOCK_TOKENS, KEYS, VALUES
 from compute.exact.float32.compiled.decorators import Matrix, subroutine, written
@@ -40,6 +41,7 @@ def remembering(type_name: str) -> Task:
         _, x, turns = operands(op, step, band)
         span, width = view_spans(step.spans, (step.span_count,))[band], op.head_width
         group_width, key = op.y_width // op.parts, op.y_width + head * width
+        value = key + op.parts * width
         if not op.sees_all:
             cos, sin = turns[:, : width // 2], turns[:, width // 2 : width]
             rotate_rows(x[:, head * group_width : (head + 1) * group_width], cos, sin)
@@ -48,9 +50,8 @@ def remembering(type_name: str) -> Task:
         for row in range(len(x)):
             place = span.place + row
             first_key = (place - place % BLOCK_TOKENS) * width + place % BLOCK_TOKENS
-            for i in range(width):
-                _put(held[KEYS], first_key + i * BLOCK_TOKENS, x[row, key + i])
-                _put(held[VALUES], place * width + i, x[row, key + op.parts * width + i])
+            _put(held[KEYS], first_key, BLOCK_TOKENS, x[row, key : key + width])
+            _put(held[VALUES], place * width, 1, x[row, value : value + width])
 
     return Task(remember, type_name)
 
@@ -101,10 +102,13 @@ def _attend(y: Matrix, q: Matrix, keys: Any, values: Any, least: int, step: Step
 
 
 @written()
-def _put(code: Code, row: Array, index: Value, value: Value) -> None:
-    place = row.at(index)
-    stored = narrow(code, value) if place.type.pointee == FLOAT16 else value
-    code.store(stored, code.bitcast(place, stored.type.as_pointer()))
+def _put(code: Code, row: Array, first: Value, stride: Value, values: Array) -> None:
+    """Do `row[first::stride] = values`. With the stride 1, LLVM turns this loop into vectors."""
+    with cgutils.for_range(code, values.shape[0]) as loop:
+        place = row.at(code.add(first, code.mul(loop.index, stride)))
+        value = code.load(values.at(loop.index))
+        stored = narrow(code, value) if place.type.pointee == FLOAT16 else value
+        code.store(stored, code.bitcast(place, stored.type.as_pointer()))
 
 
 @written(types.int64)
