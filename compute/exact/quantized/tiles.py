@@ -88,6 +88,7 @@ def write_product(
                 totals = _RowVariables(code, floats)
                 with rows.times() as row:
                     totals[row] = floats(None)
+                    prefetch(code, y.at(row.value, column))
                 with matrix.blocks.times() as number:
                     rounded = RoundedBlock(kind, tiles, inputs, rows, number)
                     _add_block(totals, sums, rounded, _PanelBlock(matrix, panel, number))
