@@ -48,6 +48,17 @@ def test_an_exported_model_predicts_as_its_original(
     assert other_classes == "0"
 
 
+def test_a_quantized_network_predicts_nearly_as_its_original(tmp_path: Path) -> None:
+    pytest.importorskip("torch").manual_seed(0)
+    names = export(tmp_path, "PyTorch")
+    execute(tmp_path, "Quantize to int8", names)
+    assert b"MatMulInteger" in (tmp_path / "int8.onnx").read_bytes()
+    (tmp_path / "int8.onnx").replace(tmp_path / "model.onnx")
+    follow(tmp_path, steps_of(PAGE, "Predict on your machine")[1])
+    here = pd.read_csv(tmp_path / "here.csv").filter(like="probability_").to_numpy()
+    assert abs(here - names["expected"]).max() < 0.05
+
+
 def test_a_job_gives_the_local_predictions(tmp_path: Path) -> None:
     export(tmp_path, "scikit-learn")
     local, _ = steps_of(PAGE, "Predict on your machine")

@@ -6,13 +6,13 @@ from compute.formats.onnx.sandbox_child import GraphServer
 
 
 class ForgetfulServer:
-    def __init__(self, loops: Loops, _: int) -> None:
-        self._loops = loops
+    def __init__(self, loops: Loops, _: int, version: int) -> None:
+        self._loops, self._version = loops, version
 
     def reply(self, question: bytes) -> bytes:
         if question != b"forget":
             return self._server.reply(question)
-        self._server = GraphServer(self._loops, 1)
+        self._server = GraphServer(self._loops, 1, self._version)
         return b""
 
 

@@ -15,7 +15,7 @@ import numpy as np
 import pytest
 
 from compute.answers.api import ModelUse
-from compute.exact.graph.form import COST_MAX, TEXT, Cost, Graph, Node
+from compute.exact.graph.form import COST_MAX, FORMAT_VERSION, TEXT, Cost, Graph, Node
 from compute.exact.graph.known import checked_loops
 from compute.exact.graph.loops import reference
 from compute.exact.graph.program import Outcome, Program
@@ -200,7 +200,8 @@ def list_examples():
 def test_every_operator_runs_inside_the_fence():
     """A late import, or a loop that is compiled for a further type, would fail only there."""
     variables = {"PYTHONPATH": str(Path(__file__).parents[2]), "NUMBA_NUM_THREADS": "1"}
-    arguments, ran = ("tests.onnx_models.many_graphs", 1, sandboxed.MEMORY_BYTES, 3600), set()
+    arguments = "tests.onnx_models.many_graphs", 1, FORMAT_VERSION, sandboxed.MEMORY_BYTES, 3600
+    ran = set()
     with closing(SandboxDialogue(*arguments, **variables)) as child:
         for graph, feeds in list_examples():
             outcomes, operators = [], {node.operator for node in graph.nodes}

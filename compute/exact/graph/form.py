@@ -32,6 +32,8 @@ TYPES: Final[Mapping[int, np.dtype[Any]]] = {
     13: np.dtype(np.uint64),
 }
 """By their numbers in ONNX."""
+FORMAT_VERSION: Final = 2
+"""The newest version of the format `onnx`. Earlier ones lack some operators."""
 RANK_MAX: Final = 8
 NODES_MAX: Final = 1 << 16
 NODE_VALUES_MAX: Final = 1 << 12

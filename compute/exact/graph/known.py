@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.float32.modes import check_modes
-from compute.exact.graph import known_tables
+from compute.exact.graph import known_integers, known_tables
 from compute.exact.graph.form import TEXT, Attribute, Graph, Node, Tensor
 from compute.exact.graph.loops import Loops
 from compute.exact.graph.program import Program
@@ -20,6 +20,8 @@ from p2p_aios.errors import Unavailable
 
 KNOWN_HASH: Final = "abe8f88e59fb85540df89cf076704eaa97448b26cef8dfc5f7e704724f87c3ff"
 """Of version 1. It never changes."""
+INTEGERS_HASH: Final = "73fe900282124c2e4a47b8e3f9f5dd3bf2b17f2833570a45cd7b7d7229613bcf"
+"""Of `known_integers`. It never changes either."""
 _EXTREMES: Final = (0.0, -0.0, 1e-42, -1e-20, 2.0**-40, 0.25, 39.5, -88.0, 3e38, np.inf, -np.inf)
 
 Case = tuple[Graph, list[Tensor]]
@@ -53,7 +55,7 @@ def hash_cases(cases: Iterable[Case], loops: Loops) -> str:
 
 
 def list_cases() -> Iterator[Case]:
-    """Make graphs, with their feeds, that together use every compiled loop."""
+    """Make graphs, with their feeds, that together use every compiled loop for floats."""
     x = seeded_floats("x", (2, 7, 400))
     edges = np.concatenate([4 * x[0, 0], np.array([*_EXTREMES, np.nan], np.float32)])[None]
     for name in ("Relu", "Sigmoid", "Tanh", "Erf", "Gelu", "Exp", "Log", "Sqrt"):
@@ -74,7 +76,8 @@ def list_cases() -> Iterator[Case]:
 
 @cache
 def _gives_known_hash(loops: Loops) -> bool:
-    return hash_cases(list_cases(), loops) == KNOWN_HASH
+    hashes = [hash_cases(cases, loops) for cases in (list_cases(), known_integers.cases())]
+    return hashes == [KNOWN_HASH, INTEGERS_HASH]
 
 
 def _case(operator: str, x: Tensor, *constants: Tensor, **attributes: Attribute) -> Case:

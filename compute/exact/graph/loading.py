@@ -11,7 +11,15 @@ from typing import Final, NamedTuple
 import numpy as np
 
 from compute.exact.graph.calls import PREPARING_WORK
-from compute.exact.graph.form import NODE_VALUES_MAX, NODES_MAX, TEXT, Cost, Graph, Tensor
+from compute.exact.graph.form import (
+    FORMAT_VERSION,
+    NODE_VALUES_MAX,
+    NODES_MAX,
+    TEXT,
+    Cost,
+    Graph,
+    Tensor,
+)
 from compute.exact.graph.loops import Loops
 from compute.exact.graph.meter import CALL_WORK, NODE_WORK, Meter, unsupported
 from compute.exact.graph.operators import find_unsupported
@@ -36,12 +44,13 @@ def loading_ceiling(size_bytes: int) -> Cost:
     )
 
 
-def check_graph(graph: Graph) -> None:
+def check_graph(graph: Graph, format_version: int = FORMAT_VERSION) -> None:
     """Check its form. Raises Invalid: `graph_unsupported`, `graph_malformed`."""
     if len(graph.nodes) > NODES_MAX or max(graph.inputs, len(graph.outputs)) > NODE_VALUES_MAX:
         why = f"a graph has at most {NODES_MAX:,} nodes, and {NODE_VALUES_MAX:,} inputs or outputs"
         raise unsupported(why)
-    if lacking := sorted(set(filter(None, map(find_unsupported, graph.nodes)))):
+    faults = {find_unsupported(node, format_version) for node in graph.nodes}
+    if lacking := sorted(filter(None, faults)):
         raise unsupported(f"these operators do not run: {'; '.join(lacking)}")
     count = graph.inputs + len(graph.constants)
     for node in graph.nodes:

@@ -54,6 +54,8 @@ class Operator:
     outputs_max: int
     weights: tuple[int, ...]
     """The inputs that it lays out with `Call.prepared`."""
+    since: int
+    """The first version of the format that has it."""
 
     def find_fault(self, node: Node) -> str | None:
         """Say what keeps a node from running, in words that follow the operator's name."""
@@ -109,12 +111,12 @@ OPERATORS: Final[dict[tuple[str, int], Operator]] = {}
 
 
 def operator(
-    name: str, version: int = 1, outputs_max: int = 1, weights: tuple[int, ...] = ()
+    name: str, version: int = 1, outputs_max: int = 1, weights: tuple[int, ...] = (), since: int = 1
 ) -> Callable[[_F], _F]:
     """Register a definition. Once released, its bits, errors and charges never change."""
 
     def register(code: _F) -> _F:
-        OPERATORS[name, version] = Operator(code, outputs_max, weights)
+        OPERATORS[name, version] = Operator(code, outputs_max, weights, since)
         return code
 
     return register

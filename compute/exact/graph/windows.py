@@ -8,6 +8,7 @@ import numpy as np
 
 from compute.exact.graph.calls import Call
 from compute.exact.graph.form import Tensor
+from compute.exact.graph.hidden import shared
 from compute.exact.graph.meter import CALL_WORK, check
 from compute.exact.graph.registry import Ints
 
@@ -53,6 +54,13 @@ class Axis(NamedTuple):
         return self._replace(after=self.after + more) if begins_inside else self
 
 
+def read_weights(w: Tensor, group: int, kernel_shape: Ints) -> Tensor:
+    """Check the weights of a convolution, and take their hidden axis off. Raises Apart."""
+    check(w.ndim > 3 and w.size and kernel_shape in ((), w.shape[3:]), "the weights do not fit")
+    check(group > 0 and w.shape[1] % group == 0, "the groups do not divide the channels")
+    return shared(w)
+
+
 def read_axes(x: Tensor, kernel: Ints, strides: Ints, dilations: Ints, pads: Ints) -> list[Axis]:
     """Check the attributes for a tensor of (rows, batch, channels, *space)."""
     rank = len(kernel)
@@ -75,7 +83,7 @@ def channels_first(x: Tensor) -> Tensor:
     return x.transpose(0, 1, -1, *range(2, x.ndim - 1))
 
 
-def pad(call: Call, x: Tensor, axes: Sequence[Axis], fill: float) -> Tensor:
+def pad(call: Call, x: Tensor, axes: Sequence[Axis], fill: float | Tensor) -> Tensor:
     """Give a contiguous tensor in which all windows lie."""
     shape = (*x.shape[:2], *(axis.padded for axis in axes), x.shape[-1])
     call.make(shape[1:], x.itemsize)

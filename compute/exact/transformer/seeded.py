@@ -4,6 +4,7 @@ import hashlib
 from math import prod
 
 import numpy as np
+from numpy.typing import NDArray
 
 from compute.exact.quantize import Float32s
 from compute.exact.quantized.blocks import Blocks, BlockType
@@ -14,6 +15,12 @@ def seeded_floats(name: str, shape: tuple[int, ...], bits: int = 24) -> Float32s
     words = np.frombuffer(hashlib.shake_128(name.encode()).digest(4 * prod(shape)), "<i4")
     values = (words >> 32 - bits) / (1 << bits - 1) / (4 if len(shape) == 2 else 0.5)
     return values.astype(np.float32).reshape(shape)
+
+
+def seeded_octets(name: str, shape: tuple[int, ...]) -> NDArray[np.int8]:
+    """Make bytes of which half are extremes, so that an instruction that saturates shows."""
+    shorts = np.frombuffer(hashlib.shake_128(name.encode()).digest(2 * prod(shape)), "<i2")
+    return (shorts >> 7).clip(-128, 127).astype(np.int8).reshape(shape)
 
 
 def seeded_blocks(name: str, shape: tuple[int, ...], kind: BlockType) -> Blocks:

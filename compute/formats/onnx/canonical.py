@@ -65,9 +65,7 @@ def check_size(size_bytes: int) -> None:
     """Refuse a graph that no job can carry. Raises Invalid(`graph_unsupported`)."""
     if size_bytes > GRAPH_BYTES_MAX:
         why = f"the model is larger than {GRAPH_BYTES_MAX >> 20} MiB"
-        raise Invalid(
-            "graph_unsupported", f"{why}; use a smaller one, or quantize its MatMul to int8"
-        )
+        raise Invalid("graph_unsupported", f"{why}; use a smaller one, or quantize it to int8")
 
 
 def _cut(pieces: Iterable[memoryview]) -> Iterator[bytes]:

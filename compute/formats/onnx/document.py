@@ -7,14 +7,14 @@ from typing import Annotated, Any, Final
 
 import numpy as np
 
-from compute.exact.graph.form import COST_MAX, RANK_MAX, TEXT, TYPES, Cost
+from compute.exact.graph.form import COST_MAX, FORMAT_VERSION, RANK_MAX, TEXT, TYPES, Cost
 from compute.exact.graph.meter import count_values
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 
-VERSION: Final = 2
-"""Of the format. It differs from version 1 only in how values and texts become inputs."""
+VERSION: Final = FORMAT_VERSION
+"""Of the format. Version 1 lacks `ConvInteger`, and makes other inputs of some values and texts."""
 ROW_BYTES_MAX: Final = 6 << 20
 """Of a row, and of its result. An image of 800 × 1,333 pixels fits, with its mask."""
 DOCUMENT_BYTES_MAX: Final = 4 << 20

@@ -58,6 +58,8 @@ class OnnxModel(OpenedModel):
     graph: Graph | None = field(default=None, repr=False)
     beside: "Companions | None" = field(default=None, repr=False)
     """Only a model that was opened has these two."""
+    graph_version: int = 1
+    """The oldest version of the format that has the operators of that graph."""
     former: "Callable[[], OnnxModel] | None" = field(default=None, repr=False)
     """Makes what AIOS 0.14 made of the same files, if that differs."""
     refit: "Callable[[OnnxModel], OnnxModel] | None" = field(default=None, repr=False)
@@ -93,7 +95,8 @@ class OnnxModel(OpenedModel):
         title, label = os.path.basename(os.path.abspath(name)), imported.metadata.get("label", "")
         model = cls._pack(graph, beside, title, label)
         first = replace(beside.first or beside, notes=(_FORMER,))
-        if graph is not imported.graph or model.version > 1 or first.document != beside.document:
+        differs = graph is not imported.graph or first.document != beside.document
+        if model.graph_version == 1 and (differs or model.version > 1):
             model = replace(model, former=partial(cls._pack, imported.graph, first, title, label))
         if use.recorded:
             own = model if use.recorded.blobs == model.cids else model.find_former()
@@ -103,15 +106,19 @@ class OnnxModel(OpenedModel):
 
     @classmethod
     def _pack(cls, graph: Graph, beside: "Companions", title: str, label: str) -> Self:
+        from compute.exact.graph.operators import find_oldest_version
         from compute.formats.onnx.canonical import encode_graph
         from compute.formats.onnx.layout import find_layout
 
         document = read_document(blob := encode_document(beside.document))
+        graph_version = find_oldest_version(graph)
+        version = max(beside.needed_version, graph_version)
         model = cls(
             title=title,
             blobs=(blob, *encode_graph(graph)),
-            version=beside.needed_version,
-            oldest_version=beside.needed_version,
+            version=version,
+            oldest_version=version,
+            graph_version=graph_version,
             image=beside.shaping,
             files=beside.files,
             label=label,
@@ -177,10 +184,12 @@ class OnnxModel(OpenedModel):
         if self.graph is None:
             from compute.formats.onnx.sandboxed import SandboxedProgram
 
-            return SandboxedProgram(self.blobs[1:])
+            return SandboxedProgram(self.blobs[1:], self.version)
         from compute.exact.graph.known import checked_loops
+        from compute.exact.graph.loading import check_graph
         from compute.exact.graph.program import Program
 
+        check_graph(self.graph, self.version)
         return Program(self.graph, checked_loops())
 
     def run(self, feeds: Sequence[Tensor]) -> Iterator["Outcome"]:

@@ -56,7 +56,7 @@ class GraphPredictTask(TableTask):
         """Workers get finished inputs. If version 1 makes the same ones, all of them can run it."""
         reader = RequestReader.THIRD if self.needs_types(path, options) else RequestReader.SECOND
         task, beside = replace(self, request_reader=reader), self._model.beside
-        if beside is None or beside.needed_version == 1:
+        if beside is None or beside.needed_version == 1 or self._model.graph_version > 1:
             return task
         newer, older = (replace(task, model=self._model.with_version(n)) for n in (VERSION, 1))
         with (

@@ -13,6 +13,7 @@ import numpy as np
 
 from compute.exact.graph.form import Cost
 from compute.exact.graph.known import checked_loops
+from compute.exact.graph.loading import check_graph
 from compute.exact.graph.loops import Loops
 from compute.exact.graph.meter import failed
 from compute.exact.graph.program import Outcome, Program
@@ -25,8 +26,8 @@ from p2p_aios.system.sandbox.inside import ProcessLimits, serve_replies, tell_fa
 
 
 class GraphServer:
-    def __init__(self, loops: Loops, blob_count: int) -> None:
-        self._loops, self._blob_count = loops, blob_count
+    def __init__(self, loops: Loops, blob_count: int, version: int) -> None:
+        self._loops, self._blob_count, self._version = loops, blob_count, version
         self._blobs: list[bytes] = []
         self._input_count = 0
         self._program: Program | None = None
@@ -49,15 +50,16 @@ class GraphServer:
         if len(self._blobs) < self._blob_count:
             return b""
         graph = decode_graph(self._blobs)
+        check_graph(graph, self._version)
         self._program, self._input_count = Program(graph, self._loops), graph.inputs
         self._blobs.clear()
         return cbor.encode([*self._program.loading_cost])
 
 
 def main() -> None:
-    blob_count, memory_bytes, processor_s = map(int, sys.argv[1:])
+    blob_count, version, memory_bytes, processor_s = map(int, sys.argv[1:])
     try:
-        server = GraphServer(checked_loops(), blob_count)
+        server = GraphServer(checked_loops(), blob_count, version)
     except Unavailable as fault:
         tell_fault(fault)
     else:

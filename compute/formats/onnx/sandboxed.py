@@ -14,7 +14,7 @@ from typing import Final
 
 import numpy as np
 
-from compute.exact.graph.form import COST_MAX, Cost, Tensor
+from compute.exact.graph.form import COST_MAX, FORMAT_VERSION, Cost, Tensor
 from compute.exact.graph.loading import loading_ceiling
 from compute.exact.graph.meter import WORK_PER_S
 from compute.exact.graph.program import Outcome
@@ -54,12 +54,15 @@ _GRAPH_FAULTS: Final = ("graph_malformed", "graph_unsupported")
 class SandboxedProgram:
     """As `Program`, with `bound_outcomes`. Threads may share it, and its child ends with it."""
 
-    def __init__(self, blobs: Sequence[bytes]) -> None:
-        """Raises Invalid as `decode_graph` and `Program`, and Unavailable."""
+    def __init__(self, blobs: Sequence[bytes], version: int = FORMAT_VERSION) -> None:
+        """Load a graph in this version of the format.
+
+        Raises Invalid as `decode_graph` and `check_graph`, and Unavailable.
+        """
         if not blobs:
             raise malformed("the graph has no blobs")
-        self._blobs, self._lock = blobs, threading.Lock()
-        self._child = _Child(blobs)
+        self._blobs, self._version, self._lock = blobs, version, threading.Lock()
+        self._child = _Child(blobs, version)
         self.loading_cost = self._child.loading_cost
 
     def run(self, feeds: Sequence[Tensor], ceiling: Cost = COST_MAX) -> Iterator[Outcome]:
@@ -101,7 +104,7 @@ class SandboxedProgram:
             with _distrusting():
                 if self._child.is_spent:
                     self._child.close()
-                    self._child = _Child(self._blobs)
+                    self._child = _Child(self._blobs, self._version)
                 with self._child.closing_on_error():
                     yield self._child
         finally:
@@ -111,13 +114,13 @@ class SandboxedProgram:
 class _Child:
     """One process, which has loaded the graph."""
 
-    def __init__(self, blobs: Sequence[bytes]) -> None:
+    def __init__(self, blobs: Sequence[bytes], version: int) -> None:
         size_bytes = sum(map(len, blobs))
         limits = MEMORY_BYTES + _MEMORY_PER_GRAPH_BYTE * size_bytes, PROCESSOR_S_MAX
         variables = {name: os.environ[name] for name in _NUMBA_VARIABLES if name in os.environ}
         with attempting("sandbox_ended", "start the sandbox"):
             self._dialogue = SandboxDialogue(
-                CHILD, len(blobs), *limits, NUMBA_NUM_THREADS="1", **variables
+                CHILD, len(blobs), version, *limits, NUMBA_NUM_THREADS="1", **variables
             )
         self.close = weakref.finalize(self, self._dialogue.close)
         self.rows: Int64s | None = None

@@ -1,12 +1,24 @@
 """The inner loops of operators. `reference` defines their bits, and `compiled` repeats them."""
 
-from typing import Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol, TypeAlias
 
 from compute.exact.float32.kernels import Packed
 from compute.exact.graph.form import Tensor
 
 Function: TypeAlias = Literal["factor", "relu", "sigmoid", "tanh", "erf", "gelu"]
 """The names in `functions`."""
+STRIP_VALUES: Final = 1 << 17
+"""A product of octets may copy so many values of its windows at a time, or else one window."""
+
+
+class OctetWeights(Protocol):
+    """A right factor of int8 or uint8, less its zero points."""
+
+    def multiply(self, x: Tensor, zeros: Tensor, starts: Tensor, taps: Tensor) -> Tensor:
+        """Give int32: row i is the sum of (x[starts[i] + taps[t]] - zeros[i]) · w[t] over all t.
+
+        x: a matrix of int8 or uint8. zeros: of the same type. starts: at least one.
+        """
 
 
 class Loops(Protocol):
@@ -43,3 +55,14 @@ class Loops(Protocol):
 
     def weigh_taps(self, x: Tensor, starts: Tensor, taps: Tensor, w: Tensor, b: Tensor) -> Tensor:
         """Convolve by channels: row i is b plus a chain of FMAs of x[starts[i] + taps[t]], w[t]."""
+
+    def pack_octets(self, w: Tensor, zeros: Tensor) -> OctetWeights:
+        """Lay out (taps, channels, columns) of int8 or uint8. zeros: (1 or channels, columns)."""
+
+    def weigh_octets(
+        self, x: Tensor, zeros: Tensor, starts: Tensor, taps: Tensor, w: Tensor
+    ) -> Tensor:
+        """Convolve by channels, as `OctetWeights.multiply`. w: (taps, channels) of int32."""
+
+    def quantize(self, x: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+        """Round each row of a matrix to uint8. Also gives the rows' scales and zero points."""

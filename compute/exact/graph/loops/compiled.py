@@ -9,13 +9,16 @@ from compute.exact.float32.compiled.products import scratch
 from compute.exact.float32.compiled.tiles import PANEL_WIDTH
 from compute.exact.float32.kernels import Packed
 from compute.exact.graph.form import Tensor
-from compute.exact.graph.loops import Function, kernels
+from compute.exact.graph.loops import Function, integers, kernels
 from p2p_aios.errors import invariant
 
 IS_COMPILED = True
 
 norm = compiled.norm
 matmul = compiled.matmul
+pack_octets = integers.pack_octets
+weigh_octets = integers.weigh_octets
+quantize = integers.quantize
 
 
 def apply(function: Function, x: Tensor) -> Tensor:

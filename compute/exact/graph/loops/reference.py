@@ -1,11 +1,14 @@
 """The definition of every bit of the `Loops`, in numpy."""
 
+from typing import NamedTuple
+
 import numpy as np
 
 from compute.exact.float32 import reference as kernels
 from compute.exact.float32.formulas import Values, fma
+from compute.exact.graph.casting import cast
 from compute.exact.graph.form import Tensor
-from compute.exact.graph.loops import Function, functions
+from compute.exact.graph.loops import Function, OctetWeights, functions
 
 IS_COMPILED = False
 
@@ -50,3 +53,31 @@ def weigh_taps(x: Tensor, starts: Tensor, taps: Tensor, w: Tensor, b: Tensor) ->
     for tap, weights in zip(taps, w, strict=True):
         chains = fma(x[starts + tap], weights, chains)
     return chains + b
+
+
+class _CenteredWeights(NamedTuple):
+    w: Tensor
+
+    def multiply(self, x: Tensor, zeros: Tensor, starts: Tensor, taps: Tensor) -> Tensor:
+        c = np.zeros((len(starts), self.w.shape[2]), np.int32)
+        for tap, weights in zip(taps, self.w, strict=True):
+            c += np.subtract(x[starts + tap], zeros[:, None], dtype=np.int32) @ weights
+        return c
+
+
+def pack_octets(w: Tensor, zeros: Tensor) -> OctetWeights:
+    return _CenteredWeights(np.subtract(w, zeros, dtype=np.int32))
+
+
+def weigh_octets(x: Tensor, zeros: Tensor, starts: Tensor, taps: Tensor, w: Tensor) -> Tensor:
+    y = np.zeros((len(starts), x.shape[1]), np.int32)
+    for tap, weights in zip(taps, w, strict=True):
+        y += np.subtract(x[starts + tap], zeros[:, None], dtype=np.int32) * weights
+    return y
+
+
+def quantize(x: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+    low, high = x.min(axis=1, initial=0), x.max(axis=1, initial=0)
+    scales = np.where(high == low, 1, (high - low) / 255)
+    zeros = cast(np.rint(-low / scales), np.uint8)
+    return cast(np.rint(x / scales[:, None]) + zeros[:, None], np.uint8), scales, zeros

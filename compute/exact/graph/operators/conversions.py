@@ -9,7 +9,6 @@ from compute.exact.graph.calls import Call
 from compute.exact.graph.casting import CAST_BYTES, cast
 from compute.exact.graph.form import TEXT, TYPES, Tensor
 from compute.exact.graph.hidden import (
-    aligned,
     axis_of,
     check_one_type,
 )
@@ -95,18 +94,6 @@ def dequantize_linear(
         y = y - _spread(call, zero, x, axis, block_size).astype(np.float32)
     y = y * _spread(call, scale, x, axis, block_size)
     return y
-
-
-@operator("DynamicQuantizeLinear", outputs_max=3)
-def dynamic_quantize_linear(call: Call, x: Singles) -> tuple[Tensor, ...]:
-    """Each row has its own scale."""
-    call.make_like(x, 2 * VALUE_WORK)
-    call.spend(30 * CALL_WORK)
-    values = x.reshape(len(x), -1)
-    low, high = values.min(axis=1, initial=0), values.max(axis=1, initial=0)
-    scale = np.where(high == low, 1, (high - low) / 255)
-    zero = cast(np.rint(-low / scale), np.uint8)
-    return _quantize(call, *aligned(x, scale, zero)), scale, zero
 
 
 def _convert(call: Call, x: Tensor, dtype: np.dtype[Any]) -> Tensor:

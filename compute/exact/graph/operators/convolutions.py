@@ -38,7 +38,7 @@ def conv(
     pads: Ints = (),
     strides: Ints = (),
 ) -> Tensor:
-    w = _read_weights(w, group, kernel_shape)
+    w = windows.read_weights(w, group, kernel_shape)
     axes = windows.read_axes(x, w.shape[2:], strides, dilations, pads)
     axes = [axis.with_auto_pad(auto_pad) for axis in axes]
     check(x.shape[2] == group * w.shape[1], "the channels do not fit the weights")
@@ -76,7 +76,7 @@ def conv_transpose(
     pads: Ints = (),
     strides: Ints = (),
 ) -> Tensor:
-    w = _read_weights(w, group, kernel_shape)
+    w = windows.read_weights(w, group, kernel_shape)
     axes = windows.read_axes(x, w.shape[2:], strides, dilations, pads)
     check(x.shape[2] == len(w), "the channels do not fit the weights")
     extras, lengths = output_padding or (0,) * len(axes), output_shape or (None,) * len(axes)
@@ -99,12 +99,6 @@ def conv_transpose(
             np.add(view, terms[..., tap * width : (tap + 1) * width], out=view)
     inside = [slice(axis.before, axis.before + axis.length) for axis in axes]
     return windows.channels_first(y[:, :, *inside] + bias)
-
-
-def _read_weights(w: Tensor, group: int, kernel_shape: Ints) -> Tensor:
-    check(w.ndim > 3 and w.size and kernel_shape in ((), w.shape[3:]), "the weights do not fit")
-    check(group > 0 and w.shape[1] % group == 0, "the groups do not divide the channels")
-    return shared(w)
 
 
 def _read_bias(b: Tensor | None, channels: int) -> Tensor:

@@ -6,17 +6,14 @@ from typing import Final
 
 import numpy as np
 
-from compute.exact.float32.kernels import Packed
 from compute.exact.graph.calls import Call
 from compute.exact.graph.factors import by_stacks, by_weights, pack
 from compute.exact.graph.floats import total
 from compute.exact.graph.form import RANK_MAX, Tensor
 from compute.exact.graph.hidden import aligned, check_one_type, joint_shape
 from compute.exact.graph.meter import NODE_WORK, PRODUCT_WORK, check
-from compute.exact.graph.registry import Flag, Floats, Numbers, Octets, operator
+from compute.exact.graph.registry import Flag, Floats, Numbers, operator
 
-_EXACT_TERMS: Final = 256
-"""So many products of 255 × 255 add up exactly in float32."""
 _TERM: Final = re.compile(r"[a-zA-Z]{0,8}(\.\.\.)?[a-zA-Z]{0,8}")
 _UNNAMED: Final = "".join(map(str, range(RANK_MAX)))
 """Labels for the axes of an ellipsis."""
@@ -58,31 +55,6 @@ def gemm(
     call.make_like(y)
     result: Tensor = np.add(y, c, out=y if len(y) >= len(c) else None)
     return result
-
-
-@operator("MatMulInteger", weights=(1, 3))
-def matmul_integer(
-    call: Call, a: Octets, b: Octets, a_zero: Octets | None = None, b_zero: Octets | None = None
-) -> Tensor:
-    check(a.ndim > 2 and b.ndim > 2 and b.size, "a factor is no matrix")
-    check(a.shape[-1] == b.shape[-2], "the factors do not fit each other")
-    call.make(a.shape[1:], 8)
-    left = _center(a, a_zero[..., None] if a_zero is not None and a_zero.ndim == 2 else a_zero)
-    starts = range(0, a.shape[-1], _EXACT_TERMS)
-    if call.kept is None or b.ndim > 3:
-        call.make(b.shape[1:], 12)
-        return by_stacks(call, left.astype(np.int32), _center(b, b_zero).astype(np.int32))
-
-    def prepare() -> list[Tensor | Packed]:
-        right = _center(b, b_zero)[0]
-        return [pack(call, right[start : start + _EXACT_TERMS]) for start in starts]
-
-    call.make((*a.shape[1:-1], b.shape[-1]), 8)
-    y = np.zeros((*left.shape[:-1], b.shape[-1]), np.int32)
-    for start, block in zip(starts, call.prepared(b.size, prepare), strict=True):
-        with call.passing():
-            y += by_weights(call, left[..., start : start + _EXACT_TERMS], block).astype(np.int32)
-    return y
 
 
 @operator("Einsum")
@@ -128,16 +100,6 @@ def _scale(call: Call, x: Tensor, factor: float) -> Tensor:
         return x
     call.make_like(x, PRODUCT_WORK)
     return x * factor
-
-
-def _center(x: Tensor, zero: Tensor | None) -> Tensor:
-    if zero is None:
-        return x.astype(np.float32)
-    check_one_type(x, zero)
-    _, zero = aligned(x, zero)
-    check(joint_shape(x.shape, zero.shape)[1:] == x.shape[1:], "a zero point does not fit")
-    centered: Tensor = np.subtract(x, zero, dtype=np.float32)
-    return centered
 
 
 def _label(term: str, x: Tensor) -> str:

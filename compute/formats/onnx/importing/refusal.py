@@ -37,8 +37,8 @@ _REMEDIES: Final = {
     r"^Erfc$": "Erfc is not ONNX, but Keras writes it for gelu: use gelu(x, approximate=True).",
     r"training": "Export the model in evaluation mode, as after model.eval().",
     r"^the type (b?float|u?int4)": "Export the model in float32.",
-    r"^(ConvInteger|QLinear)": (
-        "Keep convolutions in float32: quantize_dynamic(..., op_types_to_quantize=['MatMul'])."
+    r"^(QLinear|QGemm|DynamicQuantizeLSTM)": (
+        "Quantize the model with quantize_dynamic(..., op_types_to_quantize=['MatMul', 'Conv'])."
     ),
     r"opset \d": "Export the model with opset 21.",
     r" of the domain ": "Export the model without custom operators or a runtime's optimizations.",

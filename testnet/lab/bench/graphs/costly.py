@@ -92,6 +92,10 @@ def _weighted(operator: str, x: Sequence[int], w: Sequence[int], **attributes: A
     return _node(operator, _floats(*x, scale=TINY), given=[_floats(*w, scale=TINY)], **attributes)
 
 
+def _quantized(operator: str, x: Sequence[int], w: Sequence[int], **attributes: Any) -> Case:
+    return _node(operator, np.ones(x, np.uint8), given=[np.ones(w, np.int8)], **attributes)
+
+
 COSTLY_GRAPHS: Final[Mapping[str, Callable[[], Case]]] = {
     "subnormal_product": lambda: _weighted("MatMul", (512, 1024), (1024, 512)),
     "subnormal_factors": lambda: _node(
@@ -127,6 +131,9 @@ COSTLY_GRAPHS: Final[Mapping[str, Callable[[], Case]]] = {
     "vector_product": lambda: _weighted("MatMul", (1, 4096), (4096, 4096)),
     "small_products": lambda: _node("MatMul", _floats(20_000, 2, 2), _floats(20_000, 2, 2)),
     "thin_convolution": lambda: _weighted("Conv", (1, 1, 256, 256), (1, 1, 15, 15)),
+    "integer_dot_product": lambda: _quantized("MatMulInteger", (1, 1 << 19), (1 << 19, 1)),
+    "integer_groups": lambda: _quantized("ConvInteger", (1, 400, 2000), (400, 2, 3), group=200),
+    "thin_integer_convolution": lambda: _quantized("ConvInteger", (1, 1, 128, 128), (2, 1, 15, 15)),
     "wide_pool": lambda: _node("MaxPool", _floats(1, 1, 128, 128), kernel_shape=[64, 64]),
     "long_lstm": lambda: _node(
         "LSTM", _floats(2000, 1, 1), given=[_floats(1, 4, 1)] * 2, hidden_size=1
