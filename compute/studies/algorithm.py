@@ -215,7 +215,8 @@ class Algorithm(Generic[Settings]):
         return self.checks(settings) if self.checks and self.kind.version > 1 else None
 
     usual_steps: Callable[[Settings], int] = lambda _: 20
-    """For the display of progress: a number of steps that few such studies exceed."""
+    """For the display of progress: a number of steps that few such studies exceed.
+    A study with `plan_rounds` shows its rounds instead."""
 
     plan_rounds: "Callable[[Settings], RoundPlan] | None" = None
     """For a version whose `conduct` uses `run_rounds`."""

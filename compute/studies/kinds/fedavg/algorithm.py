@@ -112,6 +112,5 @@ ALGORITHM: Final = replace(
     conduct=conduct,
     steps_max=STEPS_MAX,
     discloses=_discloses,
-    usual_steps=lambda _: 25,
     plan_rounds=_plan_rounds,
 )

@@ -98,7 +98,6 @@ ALGORITHM: Final[Algorithm[Any]] = Algorithm(
     steps_max=1,
     discloses=discloses,
     vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
-    usual_steps=lambda settings: 2 * settings.rounds + 5,
     options=FlowerOptions,
     title="a Flower app that you have installed, with federated averaging",
     plan_rounds=lambda settings: RoundPlan(settings.rounds, settings.values),
