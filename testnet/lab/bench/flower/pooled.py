@@ -5,6 +5,7 @@ times 100: the AUC for two classes, the accuracy for more, and R² for a number.
 """
 
 import math
+import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -14,7 +15,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.export.api import TrainedModel
+from compute.export.api import OddValueWarning, TrainedModel
 from compute.studies.course import StudyCourse
 from compute.studies.registry import find_algorithm
 from compute.studies.result import StudyResult
@@ -114,9 +115,10 @@ def score_network(work: Work, result: StudyResult) -> float:
 
     model, truth = unpack_outcome(result), work.unseen[work.label]
     model = replace(model, family=replace(model.family, modules=frozenset({CNN})))
-    if len(model.classes) != 2:
-        return 100 * model.score(work.unseen, truth)
-    chances = model.predict_proba(work.unseen)[:, 1]
+    with warnings.catch_warnings(action="ignore", category=OddValueWarning):
+        if len(model.classes) != 2:
+            return 100 * model.score(work.unseen, truth)
+        chances = model.predict_proba(work.unseen)[:, 1]
     return 100 * float(roc_auc_score(truth == model.classes[1], chances))
 
 
