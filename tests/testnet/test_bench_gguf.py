@@ -1,6 +1,7 @@
-"""The benchmark of GGUF files. Only its last test needs llama.cpp."""
+"""The benchmark of GGUF files. Only its last two tests need llama.cpp."""
 
 import json
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -11,9 +12,11 @@ from compute.pretrained.api import open_pretrained
 from p2p_aios.cli.bench.catalogue import BENCHES
 from p2p_aios.errors import Unavailable
 from testnet.lab.bench import TransformerPart
-from testnet.lab.bench.gguf import files, parts
+from testnet.lab.bench.gguf import drafts, files, parts
 from testnet.lab.bench.gguf.contender import open_contender
-from testnet.lab.bench.gguf.peer import check_instructions
+from testnet.lab.bench.gguf.draft_orders import AnswerOrder, PeerDrafts
+from testnet.lab.bench.gguf.draft_peer import PeerWriter
+from testnet.lab.bench.gguf.peer import PeerSettings, check_instructions
 from testnet.lab.bench.learning.transformer_parts import measure
 from tests.compute.pretrained.tiny import LLAMA, START, write_pretrained
 
@@ -26,7 +29,11 @@ TOKENS = list(range(40, 60))
 def model(tmp_path, monkeypatch):
     monkeypatch.setattr(files, "_folder", lambda: tmp_path)
     monkeypatch.setattr(files, "SHAPE_8B", {key: CONFIG[key] for key in files.SHAPE_8B})
-    folder = write_pretrained(tmp_path / "model", CONFIG)
+    return write_model(tmp_path / "model", CONFIG)
+
+
+def write_model(folder, config):
+    folder = write_pretrained(folder, config)
     tensors = load_file(folder / "model.safetensors")
     # Smaller, or each rounding would change the answer.
     save_file(
@@ -81,13 +88,34 @@ def test_the_random_file_opens_and_is_made_once(model):
 
 
 @pytest.mark.slow
-def test_both_parts_run_beside_llama_cpp(model, monkeypatch):
+def test_drafts_leave_the_greedy_answer_of_llama_cpp_as_it_is(model):
     pytest.importorskip("llama_cpp")
-    small = {"MODEL": model, "SMALL_MODEL": model, "LONG_CONTEXT": 1024, "TURNS": 1, "KERNELS": {}}
+    path = files.quantized_file(open_pretrained(model), print)
+    writer = PeerWriter(path, path, 64, TOKENS[:3], PeerSettings(repacks=False))
+    writer.read(TOKENS * 2)
+    order = AnswerOrder(0.0, 0, 12, frozenset())
+    ways = PeerDrafts(0), PeerDrafts(3), PeerDrafts(3, p_min=1.1), PeerDrafts(3, lookup=15)
+    answers = [writer.write(order, drafts) for drafts in ways]
+    assert len({answer.tokens for answer in answers}) == 1
+    assert [answer.steps for answer in answers[:3]] == [12, 3, 12]
+    ended = writer.write(replace(order, stops=frozenset(answers[0].tokens[1:2])), PeerDrafts(3))
+    assert ended.tokens in (answers[0].tokens[:1], answers[0].tokens[:2])
+
+
+@pytest.mark.slow
+def test_both_parts_run_beside_llama_cpp(model, monkeypatch, tmp_path):
+    pytest.importorskip("llama_cpp")
+    draft = write_model(tmp_path / "draft", CONFIG | {"num_hidden_layers": 1})
+    small = {"MODEL": model, "SMALL_MODEL": draft, "LONG_CONTEXT": 1024, "TURNS": 1, "KERNELS": {}}
     for name, value in small.items():
         monkeypatch.setattr(parts, name, value)
+    for name in ("FREE", "EDITING", "TUNING"):
+        monkeypatch.setattr(drafts, name, getattr(drafts, name)[:2])
     figures, _ = measure(part=[TransformerPart.GGUF, TransformerPart.GGUF_LARGE])
     assert (figures["gguf_hash_settings"], figures["gguf_distinct_hashes"]) == (4, 1)
     assert 0.8 < figures["gguf_kl_ratio"] < 1.25
     for work in ("prefill", "decode", "decode8", "memory", "start", "4096_decode", "8b_prefill"):
         assert figures[f"gguf_{work}_ratio"] > 0
+    for prefix in ("gguf_", "gguf_t07_"):
+        assert figures[f"{prefix}draft_changed_answers"] == 0
+        assert figures[f"{prefix}both_draft_ratio"] > 0

@@ -7,8 +7,9 @@ import pickle
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final, Protocol
@@ -57,22 +58,29 @@ class Contender:
         return result
 
 
-@contextmanager
 def open_contender(
     path: Path,
     chats: int,
     context: int,
     peer: PeerSettings | None = None,
     variables: Mapping[str, str] | None = None,
-) -> Iterator[Contender]:
+) -> AbstractContextManager[Contender]:
     """Start AIOS, or llama.cpp with these settings, and wait until it has loaded the model."""
+    return open_process(partial(_load, path, chats, context, peer), variables)
+
+
+@contextmanager
+def open_process(
+    load: Callable[[], object], variables: Mapping[str, str] | None = None
+) -> Iterator[Contender]:
+    """load: is pickled, and gives an `Engine`, or a writer of answers with `read` and `write`."""
     environment = child_environment() | ONE_THREAD | {"NUMBA_NUM_THREADS": "1", **(variables or {})}
     with subprocess.Popen(
         python_command(__name__), env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as process:
         try:
             contender = Contender(process)
-            contender.ask("load", path, chats, context, peer)
+            contender.ask("load", load)
             yield contender
         finally:
             process.kill()
@@ -115,11 +123,14 @@ _WORKS: Final[dict[str, Any]] = {
     "decode": _decode,
     "score": _score,
     "hash": lambda *arguments: sha256(_score(*arguments).tobytes()).hexdigest(),
+    "read": lambda writer, prompt: writer.read(prompt),
+    "write": lambda writer, order, drafts: writer.write(order, drafts),
 }
 
 
 def _serve() -> None:
-    engine = _load(*pickle.load(sys.stdin.buffer)[1])
+    _, (load,) = pickle.load(sys.stdin.buffer)
+    engine = load()
     answer = None, 0.0, 0.0
     while True:
         pickle.dump(answer, sys.stdout.buffer)

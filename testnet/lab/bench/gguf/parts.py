@@ -16,9 +16,11 @@ import numpy as np
 
 from compute.exact.quantize import Float32s, Float64s
 from compute.exact.transformer.known import checked_kernels
+from compute.exact.transformer.known_steps import choose_layout
 from compute.pretrained.api import open_pretrained
 from testnet.lab.bench import Measured
 from testnet.lab.bench.gguf.contender import Contender, open_contender
+from testnet.lab.bench.gguf.drafts import measure_drafts
 from testnet.lab.bench.gguf.files import Report, quantized_file, random_file
 from testnet.lab.bench.gguf.peer import (
     BATCH_TOKENS,
@@ -50,6 +52,8 @@ PEERS: Final = {
     "no_flash": PeerSettings(has_mmap=False, has_flash_attention=False),
     "no_repack": PeerSettings(repacks=False, has_flash_attention=False),
 }
+DRAFT_PEERS: Final = {name: own for name, own in PEERS.items() if name != "default"}
+"""The default differs from `no_mmap` only in memory and start."""
 KERNELS: Final = {
     "generic": {"NUMBA_CPU_NAME": "generic", "NUMBA_CPU_FEATURES": ""},
     "AVX2": {"NUMBA_CPU_NAME": "haswell", "NUMBA_CPU_FEATURES": "+avx2,+fma,+f16c"},
@@ -89,7 +93,7 @@ class Comparison:
 
 
 def measure_usual(texts: Sequence[str], report: Report) -> Measured:
-    """The part `gguf`: speed, memory, start, quality, threads and hashes."""
+    """The part `gguf`: speed, memory, start, quality, threads, hashes and drafts."""
     table = _begin(report)
     model = open_pretrained(MODEL)
     path, small = (
@@ -116,7 +120,8 @@ def measure_usual(texts: Sequence[str], report: Report) -> Measured:
                 small_hashes.append(other.ask("hash", prompt, len(prompt)))
     table.figures["gguf_hash_settings"] = len(small_hashes)
     table.figures["gguf_distinct_hashes"] = max(len(set(hashes)), len(set(small_hashes)))
-    return table.figures, table.peers
+    figures, peers = measure_drafts(path, small, DRAFT_PEERS, report)
+    return table.figures | figures, table.peers | peers
 
 
 def measure_large(texts: Sequence[str], report: Report) -> Measured:
@@ -152,10 +157,13 @@ def _begin(report: Report) -> Comparison:
     import_peer("gguf")
     table, system_info = Comparison(report), open_library().llama_print_system_info().decode()
     ours = checked_kernels().INSTRUCTIONS.upper().replace("-", "").replace(" ", "_")
+    tiles = choose_layout("Q4_K").tiles.name.upper().replace("-512", "512")
+    tiles = tiles.replace("-", "_").replace(" ", "_")
+    check_instructions(system_info, tiles)
     theirs = check_instructions(system_info, ours)
-    table.figures[f"uses_{ours.lower()}"] = 1
+    table.figures |= {f"uses_{name.lower()}": 1 for name in (ours, tiles)}
     table.peers |= {f"llama_no_mmap_uses_{name.lower()}": 1 for name in theirs}
-    report(f"AIOS uses {ours}, and llama.cpp {', '.join(theirs)}; getting the models")
+    report(f"AIOS uses {tiles}, and llama.cpp {', '.join(theirs)}; getting the models")
     return table
 
 
