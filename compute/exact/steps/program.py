@@ -15,7 +15,7 @@ from compute.exact.quantized.activations import INPUT_BYTES_MAX
 from compute.exact.steps import STEP_ROWS
 from compute.exact.steps.attention import SPAN_ROWS
 from compute.exact.steps.table import SPAN, STEP
-from compute.exact.steps.team import choose_threads, run_step
+from compute.exact.steps.team import Operations, choose_threads, run_step
 from p2p_aios.errors import invariant
 
 LINE_COLUMNS: Final = CACHE_LINE_BYTES // 4
@@ -28,6 +28,8 @@ class Program:
     """Several threads may run it at once."""
 
     operations: npt.NDArray[Any]
+    caching: int
+    """After so many operations, the caches have all their keys and values."""
     inputs: Sequence[slice]
     result: slice
     width: int
@@ -37,10 +39,13 @@ class Program:
     constants: Sequence[object]
     """It keeps the arrays and tasks alive whose addresses the operations have."""
 
-    def run(self, inputs: Sequence[Float32s], pieces: Sequence[CachedPiece] = ()) -> Float32s:
+    def run(
+        self, inputs: Sequence[Float32s], pieces: Sequence[CachedPiece] = (), unwanted: int = 0
+    ) -> Float32s:
         """Calculate the result. Raises as `check_modes`.
 
         pieces: if it attends, the sequences to which the rows belong. No two share a cache.
+        unwanted: so many first rows only fill the caches. Their results mean nothing.
         """
         count = len(inputs[0])
         are_covered = sum(piece.length for piece in pieces) == count
@@ -52,11 +57,19 @@ class Program:
             rows, states = slice(first, first + STEP_ROWS), room[: count - first]
             for columns, values in zip(self.inputs, inputs, strict=True):
                 states[:, columns] = values[rows]
-            self._run_step(states, pieces, rows)
+            if (skipped := unwanted - first) <= 0:
+                self._run_step(self.operations, states, pieces, rows)
+            else:
+                self._run_step(self.operations[: self.caching], states, pieces, rows)
+                if skipped < len(states):
+                    rest = slice(unwanted, rows.stop)
+                    self._run_step(self.operations[self.caching :], states[skipped:], pieces, rest)
             result[rows] = states[:, self.result]
         return result
 
-    def _run_step(self, states: Float32s, pieces: Sequence[CachedPiece], rows: slice) -> None:
+    def _run_step(
+        self, operations: Operations, states: Float32s, pieces: Sequence[CachedPiece], rows: slice
+    ) -> None:
         spans = np.array(list(_cut_spans(pieces, rows)), SPAN)
         threads = choose_threads((len(states) + _READING_ROWS) * self.row_work)
         widest = int(self.operations["x_width"].max())
@@ -79,7 +92,7 @@ class Program:
             steps[name] = array.ctypes.data
         for name, array in own.items():
             steps[name] = array.ctypes.data + array.strides[0] * np.arange(threads)
-        run_step(self.operations, steps, (self, pieces, shared, own))
+        run_step(operations, steps, (self, pieces, shared, own))
 
 
 def _cut_spans(pieces: Sequence[CachedPiece], rows: slice) -> Iterator[tuple[int, ...]]:

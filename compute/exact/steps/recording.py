@@ -48,7 +48,7 @@ class Recorder:
         self._operations: list[dict[str, Any]] = []
         """The fields of each `OPERATION`, with objects in place of addresses and columns."""
         self._zeros: dict[int, Float32s] = {}
-        self._row_work = 0
+        self._row_work = self._caching = 0
 
     def input(self, width: int) -> Node:
         """Declare the next argument of `Program.run`."""
@@ -73,7 +73,7 @@ class Recorder:
                 elif value is not None:
                     record[name] = value
         ends = [slice(starts[own], starts[own] + _width(own)) for own in (*self._inputs, result)]
-        return Program(table, ends[:-1], ends[-1], width, self._row_work, constants)
+        return Program(table, self._caching, ends[:-1], ends[-1], width, self._row_work, constants)
 
     def linear(self, x: Node, weight: Node) -> Node:
         return self.frozen_linear(x, [compiled.pack(weight.value.T)], None)
@@ -146,6 +146,7 @@ class Recorder:
                 head_width=layout.head_width,
                 layer=layer,
             )
+        self._caching = len(self._operations) - 1
         return y
 
     def _norm(

@@ -87,8 +87,13 @@ class DecoderNetwork(Protocol):
     def embedded(self, sequences: Sequence[Tokens]) -> States:
         """The states before the first layer."""
 
-    def run(self, x: States, lengths: Sequence[int], layers: range, caches: Caches) -> States:
-        """The states after these layers. Each sequence follows its cache, if there are caches."""
+    def run(
+        self, x: States, lengths: Sequence[int], layers: range, caches: Caches, unwanted: int = 0, /
+    ) -> States:
+        """The states after these layers. Each sequence follows its cache, if there are caches.
+
+        unwanted: so many first tokens only have to reach the caches. Their states may be any.
+        """
 
     def logits(self, x: States) -> States:
         """From the states after the last layer."""
@@ -116,7 +121,7 @@ class Decoder:
         self.architecture.check_tokens(tokens)
         del cache.tokens[cache.known(tokens) :]
         while new := list(tokens[len(cache.tokens) :][:BATCH_TOKENS]):
-            x = self._hidden([new], [cache])
+            x = self._hidden([new], [cache], len(new) - 1)
             cache.tokens += new
         return widened(self.network.logits(x[-1:])).ravel()
 
@@ -128,11 +133,11 @@ class Decoder:
         Gives the logits after the last tokens of each piece, as many as are wanted: (vocabulary,).
         If one row raises `pass_overflow`, the following ones can still be taken.
         """
-        x = self._hidden(pieces, caches)
-        for piece, cache in zip(pieces, caches, strict=True):
-            cache.tokens += piece
         ends = zip(accumulate(map(len, pieces)), wanted, strict=True)
         rows = [row for end, count in ends for row in range(end - count, end)]
+        x = self._hidden(pieces, caches, rows[0] if rows else sum(map(len, pieces)))
+        for piece, cache in zip(pieces, caches, strict=True):
+            cache.tokens += piece
         return map(widened, chain.from_iterable(self._logits(x[rows])))
 
     def logits(self, tokens: Tokens, first: int = 0) -> Iterator[Float64s]:
@@ -191,9 +196,11 @@ class Decoder:
         step = LOGITS_MAX // self.architecture.vocabulary
         return (self.network.logits(x[start : start + step]) for start in range(0, len(x), step))
 
-    def _hidden(self, sequences: Sequence[Tokens], caches: Caches = ()) -> States:
+    def _hidden(
+        self, sequences: Sequence[Tokens], caches: Caches = (), unwanted: int = 0
+    ) -> States:
         x, lengths = self.network.embedded(sequences), [len(tokens) for tokens in sequences]
-        return self.network.run(x, lengths, range(self.architecture.layers), caches)
+        return self.network.run(x, lengths, range(self.architecture.layers), caches, unwanted)
 
 
 def token_places(lengths: Sequence[int], caches: Caches) -> Int64s:

@@ -137,7 +137,9 @@ class Llama:
         other._adapters = constant_adapters(factors)
         return other
 
-    def run(self, x: Float32s, lengths: Sequence[int], layers: range, caches: Caches) -> Float32s:
+    def run(
+        self, x: Float32s, lengths: Sequence[int], layers: range, caches: Caches, unwanted: int = 0
+    ) -> Float32s:
         if self.architecture.is_gguf and not caches:
             # Version 3 rounds keys and values as its cache does, so it always has one.
             sequences = np.split(x, np.cumsum(lengths[:-1], dtype=int))
@@ -147,7 +149,7 @@ class Llama:
         if has_own_caches and len(layers) == len(self._layers) and (steps := self._find_steps()):
             sized = zip(caches, lengths, strict=True)
             pieces = [cache.reserve(self._layout, length) for cache, length in sized]
-            return steps.layers.run([x, self._turns(lengths, caches)], pieces)
+            return steps.layers.run([x, self._turns(lengths, caches)], pieces, unwanted)
         tape = Tape(self._kernels)
         return self.forward(tape, Node(x), lengths, layers, self._adapters, caches).value
 

@@ -95,6 +95,20 @@ def test_steps_give_the_bits_of_the_tape(arithmetic, seed, monkeypatch):
     assert found == expected
 
 
+@pytest.mark.parametrize("arithmetic", [2, 3])
+@pytest.mark.parametrize("seed", range(4))
+def test_tokens_whose_logits_nobody_wants_still_reach_the_cache(arithmetic, seed):
+    draw = Draw(seed)
+    decoder = Decoder(Llama(*draw_model(draw, arithmetic == 3), compiled, lambda _: True))
+    text, held = draw.random.integers(77, size=500).tolist(), KeyValueCache()
+    expected = list(map(canonical, next(decoder.logits(text))))
+    while piece := text[len(held.tokens) :][: draw.one_of((2, 30, 193, 250))]:
+        wanted, end = min(len(piece), draw.one_of((0, 1, 3, 60))), len(held.tokens) + len(piece)
+        logits = decoder.extend([[1, 2], piece], [KeyValueCache(), held], [0, wanted])
+        assert list(map(canonical, logits)) == expected[end - wanted : end]
+    assert canonical(decoder.next_logits(text, held)) == expected[-1]
+
+
 @pytest.mark.parametrize("seed", range(12))
 def test_an_encoder_takes_one_step_for_few_tokens_with_the_same_bits(seed, monkeypatch):
     draw = Draw(seed)

@@ -78,7 +78,9 @@ class Llama:
     def embedded(self, sequences: Sequence[Tokens]) -> Float64s:
         return steps.round_rows(self._words[np.concatenate(sequences)].astype(np.float64))
 
-    def run(self, x: Float64s, lengths: Sequence[int], layers: range, caches: Caches) -> Float64s:
+    def run(
+        self, x: Float64s, lengths: Sequence[int], layers: range, caches: Caches, _unwanted: int = 0
+    ) -> Float64s:
         sizes = self.architecture
         places = token_places(lengths, caches)
         cos, sin = cos_sin(places[:, np.newaxis] * self._speeds)
