@@ -20,6 +20,7 @@ SEED_MAX: Final = (1 << 53) - 1
 TEMPERATURE_MAX: Final = 100
 _GREEDY_BELOW: Final = 1e-6
 _DRAW_BYTES: Final = 6
+_BLOCK_TOKENS: Final = 128
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,8 +54,7 @@ class TokenSampling:
             return int(logits.argmax())
         weights = EXP.at((logits - logits.max()) / self.temperature)
         self.keep_likeliest(weights)
-        sums = np.cumsum(weights)
-        return int(np.searchsorted(sums, sums[-1] * self.draw(position), side="right"))
+        return _find_drawn(weights, self.draw(position))
 
     def keep_likeliest(self, weights: Float64s) -> None:
         """Set the weights that `top_p` leaves out to 0."""
@@ -112,6 +112,19 @@ def choose_all(
     for row, place in zip(logits, places, strict=True):
         trail.update(canonical(row))
         yield ChosenToken(sampling.choose(row, place), trail.digest())
+
+
+def _find_drawn(weights: Float64s, draw: float) -> int:
+    """The first token with which the weights exceed this share of their sum.
+
+    Their sums are exact in any order. So it finds a block first, which is faster than one `cumsum`.
+    """
+    ends = np.cumsum(np.add.reduceat(weights, np.arange(0, len(weights), _BLOCK_TOKENS)))
+    drawn = ends[-1] * draw
+    block = int(np.searchsorted(ends, drawn, side="right"))
+    first, before = block * _BLOCK_TOKENS, ends[block - 1] if block else 0.0
+    sums = before + np.cumsum(weights[first : first + _BLOCK_TOKENS])
+    return first + int(np.searchsorted(sums, drawn, side="right"))
 
 
 def restrict(logits: Float64s, allowed: NDArray[np.bool_]) -> Float64s:

@@ -16,6 +16,7 @@ from compute.exact.transformer import decoder as decoder_module
 from compute.exact.transformer import functions, layers, v1
 from compute.exact.transformer.architecture import INNER_MAX, TERMS_MAX, WEIGHT_MAX, Rope
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.functions import EXP
 from compute.exact.transformer.known import DECODER, ENCODER, seeded_tensors
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate, repeat
 from compute.exact.transformer.v1 import steps
@@ -273,3 +274,14 @@ def test_inference_keeps_nothing_of_earlier_layers():
         peaks.append(tracemalloc.get_traced_memory()[1])
         tracemalloc.stop()
     assert peaks[2] < 2 * peaks[1]
+
+
+@pytest.mark.parametrize("vocabulary", [1, 128, 129, 49_152])
+def test_a_draw_by_blocks_is_that_of_one_running_sum(vocabulary):
+    rng = np.random.default_rng(vocabulary)
+    for position in range(100):
+        logits = rng.normal(size=vocabulary) * rng.choice([0, 1, 4, 40])
+        sampling = TokenSampling(0.7, 1, position)
+        sums = np.cumsum(EXP.at((logits - logits.max()) / 0.7))
+        drawn = np.searchsorted(sums, sums[-1] * sampling.draw(position), side="right")
+        assert sampling.choose(logits, position) == drawn
