@@ -2,7 +2,7 @@
 
 llguidance computes the masks. Its limits count work, not time, and the work depends on what its
 lexer has cached. So each answer compiles a matcher of its own. Answers share only the vocabulary,
-which never changes.
+which never changes. The library's `deep_copy` shares the lexer, so drafts compile a second matcher.
 
 Syntax: https://github.com/guidance-ai/llguidance/blob/main/docs/syntax.md
 """
@@ -118,8 +118,11 @@ class TokenGrammar:
         self._coder, self._vocabulary = coder, vocabulary
         self._stops = [token for token in sorted(coder.stops) if 0 <= token < vocabulary]
         self._spelled: list[bytes] = []
-        grammar = LLMatcher.grammar_from_lark(_OPTIONS + lark_text)
-        self._matcher = LLMatcher(_TOKENIZERS[coder], grammar, log_level=0, limits=_LIMITS)
+        self._grammar = LLMatcher.grammar_from_lark(_OPTIONS + lark_text)
+        self._matcher = self._compile()
+        self._for_drafts: LLMatcher | None = None
+        self._unseen: list[int] = []
+        """The tokens that the matcher for drafts has yet to take."""
         self.allowed = self._compute_mask()
         """For each token, whether it may come next."""
 
@@ -129,15 +132,21 @@ class TokenGrammar:
         return self._matcher.is_stopped()
 
     def fork(self) -> "TokenGrammar":
-        """A copy for drafts. It has a lexer of its own, so its work never counts for the answer."""
+        """A copy for a draft. Its work never counts against the limits of the answer."""
+        if self._for_drafts is None:
+            self._for_drafts = self._compile()
+        self._for_drafts.consume_tokens(self._unseen)
+        self._unseen = []
         other = copy(self)
-        other._matcher, other._spelled = self._matcher.deep_copy(), list(self._spelled)
+        other._matcher = self._for_drafts.deep_copy()
+        other._spelled, other._unseen, other._for_drafts = list(self._spelled), [], None
         return other
 
     def take(self, token: int) -> None:
         """token: an allowed one."""
         if token not in self._stops:
             self._spelled.append(self._coder.token_bytes(token))
+            self._unseen.append(token)
             self._matcher.consume_token(token)
             self.allowed = self._compute_mask()
 
@@ -149,6 +158,9 @@ class TokenGrammar:
         return codecs.getincrementaldecoder("utf-8")("replace").decode(
             b"".join(self._spelled[:count])
         )
+
+    def _compile(self) -> LLMatcher:
+        return LLMatcher(_TOKENIZERS[self._coder], self._grammar, log_level=0, limits=_LIMITS)
 
     def _compute_mask(self) -> NDArray[np.bool_]:
         packed = np.frombuffer(self._matcher.compute_bitmask(), np.uint8)

@@ -17,6 +17,8 @@ TRUSTED_STEPS: Final = (8, 64, 256)
 """For so many steps a time counts, if it was measured once, twice, or more often."""
 SHARE_STEPS: Final = 256
 """In about so many steps, a share forgets what it has counted."""
+SHARE_GUESSES: Final = 64
+"""It also does so in about so many guesses of its grade."""
 _PRIOR_GUESSES: Final = 4
 """A prior weighs as much as so many guesses."""
 _FASTER: Final = 0.8
@@ -77,24 +79,26 @@ class Shares:
 
     def __init__(self, priors: Sequence[float]) -> None:
         self._priors = np.array(priors, np.float64)
-        self._judged, self._right = np.zeros((2, len(priors)))
+        self._judged, self._right, self._frequencies = np.zeros((3, len(priors)))
         self.chances = self._priors
         """For each grade. They are renewed by `age`."""
 
     def record(self, grade: int, is_right: bool) -> None:
-        self._judged[grade] += 1
-        self._right[grade] += is_right
+        kept = 1 - 1 / SHARE_GUESSES
+        self._judged[grade] = kept * self._judged[grade] + 1
+        self._right[grade] = kept * self._right[grade] + is_right
+        self._frequencies[grade] += 1
 
     def age(self) -> None:
         """Let a step go by."""
-        self._judged *= 1 - 1 / SHARE_STEPS
-        self._right *= 1 - 1 / SHARE_STEPS
+        for counts in (self._judged, self._right, self._frequencies):
+            counts *= 1 - 1 / SHARE_STEPS
         right = self._right + _PRIOR_GUESSES * self._priors
         self.chances = right / (self._judged + _PRIOR_GUESSES)
 
     def expect_gain(self, chance: float) -> float:
         """By how much one more guess is expected to exceed a chance that is already at hand."""
-        frequencies = self._judged + 1
+        frequencies = self._frequencies + 1
         return float(np.maximum(self.chances - chance, 0) @ frequencies / frequencies.sum())
 
 
