@@ -124,7 +124,8 @@ class Drafting:
             return False
         if own.grammar and not _follow_grammar(own, own.grammar):
             return False
-        own.draft = replace(own.draft, tokens=tokens, allowed=own.grammar and own.grammar.allowed)
+        allowed = own.grammar.allowed if own.grammar else None
+        own.draft = replace(own.draft, tokens=tokens, allowed=allowed)
         return True
 
     def _cut(self) -> dict[int, list[int]]:
