@@ -20,6 +20,11 @@ if TYPE_CHECKING:
 
 DRAFT_TOKENS_MAX: Final = 15
 """The longest draft for one text."""
+FOLLOWING_GAIN_MIN: Final = 0.1
+"""The tokens that a `ReadingDrafter` must promise for each text and step, after the time of its
+guess. It also reads the prompt and every token that it has not guessed, which is not measured."""
+SHARED_GAIN_MIN: Final = 0.3
+"""The same for several texts. If they end unevenly, the last steps are nearly empty."""
 
 
 class GrowingText(Protocol):
@@ -71,6 +76,7 @@ class Drafting:
     def run(self, drafters: Sequence[GuardedDrafter]) -> dict[int, list[int]]:
         """The tokens that are worth a row, by the numbers of the texts."""
         growing = list(self._drafts.values())
+        drafters = [own for own in drafters if not own.reader or self._is_worth_following(own)]
         while growing:
             drafted = sum(len(own.tokens) for own in self._drafts.values())
             row_price = self._prices.next_row(drafted)
@@ -90,6 +96,13 @@ class Drafting:
                 if own.tokens[place : place + 1] != [token]:
                     break
 
+    def _is_worth_following(self, drafter: GuardedDrafter) -> bool:
+        if not (count := min(len(self._drafts), len(self._prices.rows) - 1)):
+            return False
+        gain = drafter.shares.expect_gain(self._prices.rows[count] / count)
+        price = drafter.timings.estimate(count)[count] * self._prices.second / count
+        return bool(gain - price >= (FOLLOWING_GAIN_MIN if count == 1 else SHARED_GAIN_MIN))
+
     def _ask(self, drafter: GuardedDrafter, growing: list[_GrowingDraft], row_price: float) -> None:
         if drafter.reader:
             growing = self._choose_asked(drafter, growing, row_price)
@@ -106,8 +119,11 @@ class Drafting:
             to_beat = max(own.find_best()[0], row_price / own.chance)
             gains.append(own.chance * drafter.shares.expect_gain(to_beat))
         order = np.argsort(gains, kind="stable")[::-1].tolist()
-        prices = drafter.timings.estimate(len(growing)) * self._prices.second
+        seconds = drafter.timings.estimate(len(growing))
+        prices = seconds * self._prices.second
         count = int((np.cumsum([0, *(gains[at] for at in order)]) - prices).argmax())
+        if not seconds[-1]:  # One text is enough to learn its time.
+            count = min(count, 1)
         self.price += float(prices[count])
         return [growing[at] for at in order[:count]]
 

@@ -98,7 +98,8 @@ class Shares:
 
     def expect_gain(self, chance: float) -> float:
         """By how much one more guess is expected to exceed a chance that is already at hand."""
-        frequencies = self._frequencies + 1
+        # Until the grades have been counted, the sure ones are taken to be the frequent ones.
+        frequencies = self._frequencies + self._priors**2
         return float(np.maximum(self.chances - chance, 0) @ frequencies / frequencies.sum())
 
 

@@ -105,6 +105,11 @@ def test_drafts_fade_where_they_lose_and_come_back(bad, chats):
     assert machine.measure()[0] < 0.56
 
 
+def test_a_draft_model_leaves_chats_alone_for_which_it_would_gain_little():
+    rows = [Machine(wide).measure(chats)[1] for chats in (2, 8)]
+    assert rows[0] > 0.9 > 0.05 > rows[1]
+
+
 def test_old_times_do_not_outlast_a_long_context():
     machine = Machine(lambda rows: 3 * wide(rows))
     machine.measure()
