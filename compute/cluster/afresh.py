@@ -1,7 +1,7 @@
 """`python -m compute.cluster.afresh`: does one computation in a process of its own, and ends.
 
-That process has new hash seeds and addresses, and nothing in its caches. So it shows whether a
-result follows from the inputs alone (`p2p_aios.node.work.confirming`).
+That process has new hash seeds and addresses, nothing in its caches, and weights of its own. So it
+shows whether a result follows from the inputs alone (`p2p_aios.node.work.confirming`).
 """
 
 import os
@@ -18,6 +18,7 @@ from typing import Any, Final
 from compute.cluster.computing import Compute, ComputingActor, no_result, open_result, pack_order
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.copies.folder import forbid_copies
 from p2p_aios.system.process import ONE_THREAD, collect_rarely
 from p2p_aios.types.gateway import Answered, WorkRequest
 
@@ -69,6 +70,7 @@ class FreshWork:
 
 def main(parent: int) -> None:
     collect_rarely()
+    forbid_copies()
     threading.Thread(target=_end_with, args=(parent,), daemon=True).start()
     with open(os.dup(1), "wb") as result:
         os.dup2(2, 1)  # Whatever a library prints goes to the log.

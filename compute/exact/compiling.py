@@ -16,6 +16,7 @@ from numba.core.caching import FunctionCache
 from numba.core.compiler_lock import global_compiler_lock
 from numba.core.serialize import dumps
 
+from compute.exact.compiler_progress import report_compiling
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.files import try_lock
 
@@ -24,6 +25,8 @@ THREAD_WORK_MIN: Final = 1 << 22
 TURN_S_MAX: Final = 120.0
 """Longest wait for another process that compiles the same function. It may have been stopped."""
 POLL_S: Final = 0.1
+_RUNTIME_PREFIX: Final = b"NRT_"
+"""Of the functions of Numba's runtime, which manages the memory of arrays."""
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _Part = TypeVar("_Part")
@@ -40,7 +43,7 @@ def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
     """
     dispatcher: Any = numba.njit(nogil=True, error_model="numpy", **options)(function)
     with suppress(RuntimeError):  # There is no folder to keep the code in.
-        dispatcher._cache = _CheckedCache(function, sources)
+        dispatcher._cache = _CheckedCache(function, sources, options.get("_nrt", True))
         dispatcher.compile = partial(_compile, dispatcher)
     return cast(_F, dispatcher)
 
@@ -91,18 +94,29 @@ class _CheckedCache(FunctionCache):  # type: ignore[misc]
     a file takes a lock and compiles, and the others wait for its code.
     """
 
-    def __init__(self, function: Callable[..., Any], sources: bytes) -> None:
+    def __init__(self, function: Callable[..., Any], sources: bytes, has_runtime: bool) -> None:
         super().__init__(function)
+        self._has_runtime = has_runtime
         stamp = self._impl.locator.get_source_stamp()
         self._origin = repr((numba.__version__, stamp, sources)).encode()
         self.turn = ExitStack()
 
-    def _load_overload(self, signature: Any, context: Any) -> Any:
+    def load_overload(self, signature: Any, context: Any) -> Any:
+        """Numba would first import all that it can compile, which is most of a short start."""
         path = self._path(signature, context.codegen())
         if (code := self._read(path)) is None:
+            report_compiling()
             self._take_turn(path)
             code = self._read(path)
-        return None if code is None else self._impl.rebuild(context, pickle.loads(code))
+        if code is None or self._has_runtime:
+            context.refresh()
+        if code is None:
+            return None
+        stored = pickle.loads(code)
+        _name, _kind, (machine_code, _bitcode) = stored[0]
+        if _RUNTIME_PREFIX in machine_code:  # A symbol that is not found would end the process.
+            context.refresh()
+        return self._impl.rebuild(context, stored)
 
     def _take_turn(self, path: Path) -> None:
         """Each priority has its own lock: on a busy machine, a lower one hardly gets on."""

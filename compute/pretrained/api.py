@@ -25,6 +25,7 @@ from compute.pretrained.heads import CROSS_ENCODER
 from compute.pretrained.model import CheckModel, Pretrained, watching_loads
 from compute.pretrained.pairs import EncodedPair
 from compute.pretrained.room import check_memory, memory_bytes
+from compute.pretrained.sharing import is_in_memory, load_shared
 from compute.pretrained.template import ChatMessage
 from compute.pretrained.text import ROLES, TextCoder
 from compute.pretrained.thoughts import has_thought

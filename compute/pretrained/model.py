@@ -12,6 +12,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 
+from compute.exact.compiler_progress import watching_compiler
 from compute.exact.transformer import VERSION
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.decoder import Decoder
@@ -74,6 +75,9 @@ class WeightFormat(Protocol):
     def size(self, model: "Pretrained", /) -> int:
         """Count the bytes of the weights."""
 
+    def block_types(self) -> set[str]:
+        """Name the types of its quantized matrices."""
+
     def reader(self, model: "Pretrained", head: Shapes, /) -> Tensors:
         """Give the tensors of the architecture and of this head, each as a fresh array."""
 
@@ -95,6 +99,9 @@ class SafetensorsFormat:
 
     def size(self, model: "Pretrained") -> int:
         return sum(path.stat().st_size for path in self.files(model))
+
+    def block_types(self) -> set[str]:
+        return set()
 
     def reader(self, model: "Pretrained", head: Shapes) -> Tensors:
         tensors = find_tensors(self.files(model), model.sizes, head)
@@ -256,6 +263,7 @@ class Pretrained:
     ) -> _M:
         """Load the weights for a version of the exact pass, by default for the model's newest.
 
+        They are this process's own. `load_shared` has a decoder that starts sooner.
         Raises Invalid: `pretrained_misfit`, `pretrained_malformed`, `pretrained_unsupported`;
         Unavailable: `arithmetic_differs`, `memory_exhausted`.
         """
@@ -287,13 +295,14 @@ class Pretrained:
 
     @contextmanager
     def open_tensors(
-        self, head: Shapes | None = None, on_progress: OnStep = quietly
+        self, head: Shapes | None = None, on_progress: OnStep = quietly, is_kept: bool = False
     ) -> Iterator[Tensors]:
-        """Read tensors from files that still have the hashes of `id`. Raises as `load`."""
-        size, done, files = self.weights_bytes, 0, self.weights
+        """As `open_files`, for a caller who reads all tensors: with progress, if they fit."""
+        size, done = self.weights_bytes, 0
         check_memory(size)
-        on_progress = _WATCHER.get() if on_progress is quietly else on_progress
-        step = sized_step("loading the model", size)
+        on_progress = find_listener(on_progress)
+        what = "arranging the model for later starts" if is_kept else "loading the model"
+        step = sized_step(what, size)
 
         def read(name: str) -> Any:
             nonlocal done
@@ -304,16 +313,26 @@ class Pretrained:
                 log.info("%s: %d %%", step, 100 * done // size)
             return tensor
 
-        with unchanged(files):
+        with self.open_files(on_progress, head, is_kept) as tensors:
+            on_progress(step, 0)
+            yield read
+
+    @contextmanager
+    def open_files(
+        self, on_progress: OnStep, head: Shapes | None = None, is_kept: bool = False
+    ) -> Iterator[Tensors]:
+        """Read tensors from files that still have the hashes of `id`. Raises as `load`.
+
+        is_kept: what is made of them outlives this process, so no remembered hash is trusted.
+        """
+        with unchanged(files := self.weights), watching_compiler(on_progress):
             for path in files:
                 if (
-                    FileHasher(on_progress).hash(path)
+                    FileHasher(on_progress, is_kept).hash(path)
                     != self.hashes[str(path.relative_to(self.folder))]
                 ):
                     raise changed(path)
-            tensors = self.format.reader(self, head or {})
-            on_progress(step, 0)
-            yield read
+            yield self.format.reader(self, head or {})
 
 
 @contextmanager
@@ -324,6 +343,11 @@ def watching_loads(on_progress: OnStep) -> Iterator[None]:
         yield
     finally:
         _WATCHER.reset(token)
+
+
+def find_listener(on_progress: OnStep) -> OnStep:
+    """Choose who hears of a loading: the given listener, or else that of `watching_loads`."""
+    return _WATCHER.get() if on_progress is quietly else on_progress
 
 
 def existing_file(folder: Path, file: str) -> Path | None:

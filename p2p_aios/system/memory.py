@@ -8,13 +8,18 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from p2p_aios.errors import Trait, Unavailable
+from p2p_aios.system.copies.folder import count_mapped_bytes
 from p2p_aios.system.cores import list_groups, read_setting
 
 
 def free_bytes(root: Path = Path("/")) -> int:
-    """Find what is free now, within the cgroups. Without Linux, it is half of all memory."""
+    """Find what is free now, within the cgroups. Without Linux, it is half of all memory.
+
+    Linux counts mapped weights as free, but without them a model reads the disk for each token.
+    """
     if available := re.search(r"MemAvailable: *(\d+)", read_setting(root / "proc/meminfo")):
-        return max(0, min([int(available[1]) << 10, *_read_rooms(root)]))
+        mapped = count_mapped_bytes()
+        return max(0, min([(int(available[1]) << 10) - mapped, *_read_rooms(root, mapped)]))
     return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") // 2
 
 
@@ -40,12 +45,12 @@ def release_memory() -> None:
         trim(0)
 
 
-def _read_rooms(root: Path) -> Iterator[int]:
-    """The cache of files counts as used, but gives way."""
+def _read_rooms(root: Path, mapped: int) -> Iterator[int]:
+    """The cache of files counts as used, but gives way, except for so many mapped bytes."""
     for version, group in list_groups("memory", root):
         names = ("max", "current") if version == 2 else ("limit_in_bytes", "usage_in_bytes")
         limit, used = (read_setting(group / f"memory.{name}") for name in names)
         if limit.isdecimal() and used.isdecimal():
             line = rf"(?m)^{'' if version == 2 else 'total_'}(?:in)?active_file (\d+)"
             cached = re.findall(line, read_setting(group / "memory.stat"))
-            yield int(limit) - int(used) + sum(map(int, cached))
+            yield int(limit) - int(used) + max(0, sum(map(int, cached)) - mapped)

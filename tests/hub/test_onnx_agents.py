@@ -38,7 +38,7 @@ from p2p_aios.node.work.kinds import make_tools
 from p2p_aios.sdk import Client
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.system.sandbox.dialogue import SandboxDialogue
-from p2p_aios.system.sandbox.outside import sandbox_ended
+from p2p_aios.system.sandbox.terms import sandbox_ended
 from p2p_aios.types.answers import (
     BROUGHT_WORK_MAX,
     DisputeStatus,

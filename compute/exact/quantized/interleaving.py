@@ -1,5 +1,6 @@
 """Copies the words of a file into panels, several times faster than numpy does."""
 
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -13,7 +14,7 @@ def interleave(stream: npt.NDArray[np.uint32], words: npt.NDArray[np.uint32]) ->
     _copy(stream, np.broadcast_to(words, stream.shape))
 
 
-@compiled
+@partial(compiled, _nrt=False)  # Without Numba's runtime, a process starts sooner.
 def _copy(stream: Any, words: Any) -> None:
     for panel in range(stream.shape[0]):
         for block in range(stream.shape[1]):

@@ -106,15 +106,38 @@ class DecoderNetwork(Protocol):
         """What a token takes in a cache."""
 
 
-class Decoder:
-    """Its methods raise Invalid(`pass_overflow`), and as `Architecture.check_tokens`."""
+class WeightGuard(Protocol):
+    """Watches weights that lie in a file. Its methods raise Unavailable(`weights_damaged`)."""
 
-    def __init__(self, network: DecoderNetwork) -> None:
+    def check(self) -> None:
+        """Raise if the file was changed. It takes no time to speak of."""
+
+    def verify(self) -> None:
+        """Raise unless all weights are still right. It reads all of them."""
+
+
+class Decoder:
+    """Its methods raise Invalid(`pass_overflow`), and as `Architecture.check_tokens`.
+
+    With a guard they also raise as that does. Then this decoder and its caches are of no more use.
+    """
+
+    def __init__(self, network: DecoderNetwork, guard: WeightGuard | None = None) -> None:
         self.network, self.architecture = network, network.architecture
-        self.token_bytes = network.token_bytes
+        self.token_bytes, self._guard = network.token_bytes, guard
+
+    def __getstate__(self) -> dict[str, object]:
+        """A copy has weights of its own."""
+        self.verify_weights()
+        return self.__dict__ | {"_guard": None}
 
     def adapted(self, factors: LoraFactors) -> "Decoder":
-        return Decoder(self.network.adapted(factors))
+        return Decoder(self.network.adapted(factors), self._guard)
+
+    def verify_weights(self) -> None:
+        """Call it after the last pass for a result, before that result leaves the process."""
+        if self._guard is not None:
+            self._guard.verify()
 
     def next_logits(self, tokens: Tokens, cache: KeyValueCache) -> Float64s:
         """The logits of the token after these: (vocabulary,). The cache then holds the tokens."""
@@ -123,7 +146,7 @@ class Decoder:
         while new := list(tokens[len(cache.tokens) :][:BATCH_TOKENS]):
             x = self._hidden([new], [cache], len(new) - 1)
             cache.tokens += new
-        return widened(self.network.logits(x[-1:])).ravel()
+        return widened(next(self._logits(x[-1:]))).ravel()
 
     def extend(
         self, pieces: Sequence[Tokens], caches: Caches, wanted: Sequence[int]
@@ -194,13 +217,23 @@ class Decoder:
 
     def _logits(self, x: States) -> Iterator[States]:
         step = LOGITS_MAX // self.architecture.vocabulary
-        return (self.network.logits(x[start : start + step]) for start in range(0, len(x), step))
+        for start in range(0, len(x), step):
+            self._check_weights()
+            logits = self.network.logits(x[start : start + step])
+            self._check_weights()
+            yield logits
 
     def _hidden(
         self, sequences: Sequence[Tokens], caches: Caches = (), unwanted: int = 0
     ) -> States:
+        self._check_weights()
         x, lengths = self.network.embedded(sequences), [len(tokens) for tokens in sequences]
         return self.network.run(x, lengths, range(self.architecture.layers), caches, unwanted)
+
+    def _check_weights(self) -> None:
+        """Reading a file that was cut would end the process."""
+        if self._guard is not None:
+            self._guard.check()
 
 
 def token_places(lengths: Sequence[int], caches: Caches) -> Int64s:

@@ -1,7 +1,7 @@
 """The pretrained parts of networks since version 2: linear maps, to which LoRA adds, and norms."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 from math import prod
 from typing import Any, Final
@@ -17,11 +17,14 @@ from compute.exact.quantized.layouts import PLAIN_LAYOUT, Layout
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.transformer.layers import Tensors, read_matrices, read_tensor, stack
 from compute.exact.transformer.lora import LoraFactors
+from p2p_aios.errors import invariant
 
 Adapters = Mapping[str, tuple[Node, Node]]
 """As `LoraFactors`, for a tape: B may be trained."""
 ADAPTER_TYPES: Final = ("BF16", "F32")
 """Those in which their factors can be packed."""
+Arranged = dict[tuple[str, ...], tuple[Sequence[FrozenMatrix], Mapping[str, slice]]]
+"""The `weights` and `places` of each `FrozenLinear`, by the names of its maps."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,12 +81,22 @@ class FrozenReader:
     epsilon: float
     layouts: Callable[[str], Layout] = lambda _: PLAIN_LAYOUT
     """For the name of a quantized type."""
+    arranged: Arranged = field(default_factory=dict)
+    """It takes the matrices that are here, without reading their tensors, and adds the others."""
     type_names: set[str] = field(default_factory=set)
     """Of the matrices that it has made."""
     _arena: _Arena = field(default_factory=_Arena)
 
     def linear(self, *names: str, has_bias: bool = True) -> FrozenLinear:
         """One map that gives the outputs of all these, side by side."""
+        if names not in self.arranged:
+            self.arranged[names] = self._arrange(names)
+        parts, places = self.arranged[names]
+        self.type_names.update(part.type_name for part in parts)
+        bias = np.concatenate([self.array(f"{name}.bias") for name in names]) if has_bias else None
+        return FrozenLinear(list(map(self._adopt, parts)), bias, places)
+
+    def _arrange(self, names: Sequence[str]) -> tuple[list[FrozenMatrix], dict[str, slice]]:
         matrices, places = read_matrices(self.tensors, names)
         parts: list[FrozenMatrix] = []
         for kind, run in groupby(matrices, block_type_of):
@@ -92,9 +105,15 @@ class FrozenReader:
             else:
                 allocate, layout = self._arena.allocate, self.layouts(kind.name)
                 parts += [QuantizedMatrix.of(kind, own, allocate, layout) for own in run]
-        self.type_names.update(part.type_name for part in parts)
-        bias = np.concatenate([self.array(f"{name}.bias") for name in names]) if has_bias else None
-        return FrozenLinear(parts, bias, places)
+        return parts, places
+
+    def _adopt(self, matrix: FrozenMatrix) -> FrozenMatrix:
+        """Another process may have read the same bytes with tiles that this one has not tested."""
+        if not isinstance(matrix, QuantizedMatrix):
+            return matrix
+        layout = self.layouts(matrix.type_name)
+        invariant(layout.name == matrix.layout.name, "the matrix was arranged for this layout")
+        return replace(matrix, layout=layout)
 
     def layer_norm(self, name: str) -> FrozenNorm:
         return FrozenNorm(self.array(f"{name}.weight"), self.array(f"{name}.bias"), self.epsilon)

@@ -18,7 +18,7 @@ from compute.exact.float32.kernels import SUM_BLOCK, AdamStep, Kernels
 from compute.exact.float32.modes import check_modes
 from compute.exact.float32.tape import Node, Tape
 from compute.exact.quantize import Float32s
-from compute.exact.transformer import GGUF_VERSION, v1
+from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.architecture import Architecture, Rope
 from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder, DecoderNetwork, KeyValueCache
@@ -75,6 +75,8 @@ def checked_kernels() -> Kernels:
 
 
 def version_1_hashes() -> dict[str, str]:
+    from compute.exact.transformer import v1  # It calculates its tables when it is imported.
+
     return {"texts": _text_hash(v1.Bert, v1.Llama), "images": _image_hash(v1.Vit)}
 
 

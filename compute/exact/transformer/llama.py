@@ -22,6 +22,7 @@ from compute.exact.transformer.decoder import Caches, KeyValueCache, token_place
 from compute.exact.transformer.frozen import (
     ADAPTER_TYPES,
     Adapters,
+    Arranged,
     FrozenLinear,
     FrozenNorm,
     FrozenReader,
@@ -66,14 +67,16 @@ class Llama:
         kernels: Kernels,
         has_steps: Callable[[str], bool] = lambda _: False,
         layouts: Callable[[str], Layout] = lambda _: PLAIN_LAYOUT,
+        arranged: Arranged | None = None,
     ) -> None:
         """Read the weights. Raises Invalid(`pretrained_unsupported`).
 
         has_steps: whether weights of this type may run in compiled steps, in place of a tape.
-        layouts: gives that of a quantized type.
+        layouts, arranged: as in `FrozenReader`.
         """
         self.architecture, self._kernels = architecture, kernels
-        read = FrozenReader(kernels, tensors, architecture.epsilon, layouts)
+        arranged = {} if arranged is None else arranged
+        read = FrozenReader(kernels, tensors, architecture.epsilon, layouts, arranged)
         rope = require(architecture.rope, "a decoder has rotary positions")
         self._speeds = rope_speeds(rope, architecture.head_width)
         if rope.has_divisors:

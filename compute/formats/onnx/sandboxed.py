@@ -27,7 +27,7 @@ from p2p_aios.codec import cbor
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.system.refusal import attempting
 from p2p_aios.system.sandbox.dialogue import SandboxDialogue
-from p2p_aios.system.sandbox.outside import STEP_S_MAX, sandbox_ended
+from p2p_aios.system.sandbox.terms import STEP_S_MAX, sandbox_ended
 
 CHILD: Final = "compute.formats.onnx.sandbox_child"
 START_S_MAX: Final = 3600.0

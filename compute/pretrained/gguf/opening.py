@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.layers import Tensors
 from compute.pretrained.config import malformed
@@ -51,6 +52,10 @@ class GgufFormat:
 
     def size(self, _model: Pretrained) -> int:
         return sum(tensor.size for tensor in self.tensors.values())
+
+    def block_types(self) -> set[str]:
+        dtypes = {tensor.dtype for tensor in self.tensors.values()}
+        return {name for name, kind in BLOCK_TYPES.items() if kind.dtype in dtypes}
 
     def reader(self, model: Pretrained, _head: Shapes) -> Tensors:
         sizes = model.architecture

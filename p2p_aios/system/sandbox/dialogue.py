@@ -12,7 +12,7 @@ from typing import Final
 
 from p2p_aios.system.children import python_command
 from p2p_aios.system.sandbox.inside import SIZE_BYTES
-from p2p_aios.system.sandbox.outside import (
+from p2p_aios.system.sandbox.terms import (
     ANSWER_BYTES_MAX,
     STEP_S_MAX,
     read_answer,

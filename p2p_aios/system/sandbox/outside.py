@@ -5,31 +5,24 @@ finds a hole in the parser can still choose the answer. So callers check the ans
 comes from strangers.
 """
 
-import json
-import re
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Any, Final
+from typing import Any
 
 import trio
 from trio.abc import ReceiveStream, SendStream
 
-from p2p_aios.errors import Unavailable
-from p2p_aios.system.children import bare_environment, python_command
-from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.refusal import KINDS, read_refusal
+from p2p_aios.system.children import python_command
 from p2p_aios.system.sandbox.inside import SIZE_BYTES
-
-ANSWER_BYTES_MAX: Final = 1 << 20
-MESSAGE_CHARS_MAX: Final = 1000
-STEP_S_MAX: Final = 300.0
-"""Longest time in which the program may take no data, or give no answer."""
-ARROW_SETTINGS: Final = {"ARROW_DEFAULT_MEMORY_POOL": "system"}
-"""Arrow's own pools reserve much address space."""
-
-_CODE: Final = re.compile("[a-z0-9_]{1,64}")
+from p2p_aios.system.sandbox.terms import (
+    ANSWER_BYTES_MAX,
+    STEP_S_MAX,
+    read_answer,
+    sandbox_ended,
+    sandbox_environment,
+)
 
 SendPiece = Callable[[bytes], Awaitable[None]]
 
@@ -62,10 +55,6 @@ async def ask_sandboxed(
         with trio.move_on_after(STEP_S_MAX):
             return read_answer(await _receive(process.stdout))
         raise sandbox_ended("it gave no answer in time")
-
-
-def sandbox_environment() -> dict[str, str]:
-    return {**bare_environment(), **ONE_THREAD, **ARROW_SETTINGS}
 
 
 @asynccontextmanager
@@ -105,26 +94,3 @@ async def _receive(stream: ReceiveStream) -> bytes:
         if len(data) > ANSWER_BYTES_MAX:
             raise sandbox_ended("its answer is too long")
     return data
-
-
-def read_answer(data: bytes) -> Any:
-    """Raises as `ask_sandboxed`."""
-    match _parse(data):
-        case {"answer": answer}:
-            return answer
-        case {"refusal": [str(kind), str(code), str(message)]} if kind in KINDS:
-            if _CODE.fullmatch(code):
-                shown = "".join(filter(str.isprintable, message[:MESSAGE_CHARS_MAX]))
-                raise read_refusal((kind, code, shown))
-    raise sandbox_ended("it crashed, or needed too much memory or time")
-
-
-def _parse(data: bytes) -> Any:
-    try:
-        return json.loads(data)
-    except (ValueError, RecursionError):
-        return None
-
-
-def sandbox_ended(why: str) -> Unavailable:
-    return Unavailable("sandbox_ended", f"the program that reads this data was ended: {why}")

@@ -8,8 +8,8 @@ import numpy as np
 
 from compute.exact.compiling import using_threads
 from compute.exact.quantize import Float64s
-from compute.exact.transformer.decoder import Decoder, KeyValueCache
-from compute.pretrained.api import open_pretrained
+from compute.exact.transformer.decoder import KeyValueCache
+from compute.pretrained.api import load_shared, open_pretrained
 
 
 class OurEngine:
@@ -17,7 +17,7 @@ class OurEngine:
 
     def __init__(self, path: Path, context: int) -> None:
         pretrained = open_pretrained(path)
-        self._coder, self._decoder = pretrained.coder, pretrained.load(Decoder)
+        self._coder, self._decoder = pretrained.coder, load_shared(pretrained)
         self._context, self._caches = context, [KeyValueCache(context)]
         self._threads = ExitStack()
 

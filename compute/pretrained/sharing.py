@@ -1,0 +1,136 @@
+"""Loads a decoder from a copy of its arranged matrices, which processes share and later ones find.
+
+A copy has the arrays of all matrices, then a pickle that refers to them, and then the place of that
+pickle. Its name covers the model's id, the code that arranges, and this machine's layout, so a
+stale copy is never opened. Norms and biases come from the model's own files at each start.
+"""
+
+import io
+import pickle
+import struct
+from functools import cache, partial
+from hashlib import sha256
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+
+from compute.exact.compiler_progress import watching_compiler
+from compute.exact.float32.kernels import CACHE_LINE_BYTES
+from compute.exact.transformer.decoder import Decoder
+from compute.exact.transformer.frozen import Arranged
+from compute.exact.transformer.opening import name_arrangement, open_llama, prepare_steps
+from compute.pretrained.hashes import sized_step
+from compute.pretrained.model import Pretrained, find_listener
+from compute.pretrained.room import check_memory
+from p2p_aios.progress import OnStep, quietly
+from p2p_aios.system.copies.drafts import Draft, open_draft
+from p2p_aios.system.copies.folder import count_mapped_bytes, find_folder
+from p2p_aios.system.copies.mapping import MappedCopy, open_copy
+
+SHARED_BYTES_MIN: Final = 64 << 20
+"""A smaller model is arranged in a moment."""
+_ARRANGING_FOLDERS: Final = ("exact/float32", "exact/quantized", "exact/transformer", "pretrained")
+_PLACE: Final = struct.Struct("<Q")
+
+
+def load_shared(
+    model: Pretrained, arithmetic: int | None = None, on_progress: OnStep = quietly
+) -> Decoder:
+    """Load a decoder as `Pretrained.load` does, but with shared weights where that is possible.
+
+    The caller owes `Decoder.verify_weights` before a result leaves. Raises as `Pretrained.load`.
+    """
+    arithmetic = model.arithmetic if arithmetic is None else arithmetic
+    if arithmetic == 1 or not _is_shared(model):
+        return model.load(Decoder, arithmetic, on_progress)
+    model.check_version(arithmetic)
+    check_memory(model.weights_bytes)
+    on_progress = find_listener(on_progress)
+    with watching_compiler(on_progress):
+        arrangement = name_arrangement(arithmetic, model.format.block_types())
+    name = _name_model(model) + sha256(arrangement.encode()).hexdigest()[:16]
+    if (copy := open_copy(name)) is None:
+        with open_draft(name, model.weights_bytes, on_progress) as draft:
+            copy = open_copy(name)  # Another process may have had its turn before.
+            can_write = copy is None and draft is not None and draft.reserve(model.weights_bytes)
+            if draft and can_write and (own := _arrange(model, arithmetic, draft, on_progress)):
+                return own
+        copy = copy or open_copy(name)
+    if copy is None:
+        return model.load(Decoder, arithmetic, on_progress)
+    with model.open_files(on_progress) as tensors:
+        network = open_llama(model.architecture, tensors, arithmetic, _decode(copy))
+        prepare_steps(network, arithmetic)
+    return Decoder(network, copy)
+
+
+def is_in_memory(model: Pretrained) -> bool:
+    """Tell whether `load_shared` would share weights that some process has mapped already."""
+    return _is_shared(model) and count_mapped_bytes(_name_model(model)) > 0
+
+
+def _is_shared(model: Pretrained) -> bool:
+    """A model that came with a job has no files. It may be confidential, and is never written."""
+    has_files = bool(model.weights) and not model.takes_images
+    is_fit = has_files and model.architecture.is_decoder and find_folder() is not None
+    return is_fit and model.weights_bytes >= SHARED_BYTES_MIN
+
+
+def _name_model(model: Pretrained) -> str:
+    """The beginning of the names of its copies. People can recognize the id in it."""
+    return f"{model.id[:16]}-{sha256(model.id.encode() + _hash_code()).hexdigest()[:32]}-"
+
+
+@cache
+def _hash_code() -> bytes:
+    """Hash whole folders, so that no file that takes part in arranging can be forgotten."""
+    digest, package = sha256(np.__version__.encode()), Path(__file__).parents[1]
+    for folder in _ARRANGING_FOLDERS:
+        for path in sorted((package / folder).rglob("*.py")):
+            digest.update(path.read_bytes())
+    return digest.digest()
+
+
+def _arrange(
+    model: Pretrained, arithmetic: int, draft: Draft, on_progress: OnStep
+) -> Decoder | None:
+    """Arrange the model, and write its copy. Gives the decoder only if the disk has refused."""
+    arranged: Arranged = {}
+    with model.open_tensors(on_progress=on_progress, is_kept=True) as tensors:
+        network = open_llama(model.architecture, tensors, arithmetic, arranged)
+    step = sized_step("writing the arranged model", model.weights_bytes)
+    is_written = draft.publish(_encode(arranged), partial(on_progress, step))
+    return None if is_written else Decoder(network)
+
+
+def _encode(arranged: Arranged) -> list[memoryview]:
+    """List the pieces of a copy, without copying an array."""
+    pieces, size = list[memoryview](), 0
+
+    class Pickler(pickle.Pickler):
+        def persistent_id(self, value: object) -> object:
+            nonlocal size
+            if not isinstance(value, np.ndarray):
+                return None
+            offset, padding = size, bytes(-value.nbytes % CACHE_LINE_BYTES)
+            pieces.extend([value.ravel().view(np.uint8).data, memoryview(padding)])
+            size += value.nbytes + len(padding)
+            return value.shape, value.dtype, offset
+
+    Pickler(index := io.BytesIO()).dump(arranged)
+    return [*pieces, memoryview(index.getvalue() + _PLACE.pack(size))]
+
+
+def _decode(copy: MappedCopy) -> Arranged:
+    """The arrays are read-only views of the copy, which only this user can have written."""
+    content = np.frombuffer(copy.content, np.uint8)
+
+    class Unpickler(pickle.Unpickler):
+        def persistent_load(self, place: Any) -> object:
+            shape, dtype, offset = place
+            return np.ndarray(shape, dtype, content, offset)
+
+    (start,) = _PLACE.unpack(copy.content[-_PLACE.size :])
+    arranged: Arranged = Unpickler(io.BytesIO(copy.content[start:])).load()
+    return arranged
