@@ -33,9 +33,9 @@ from compute.answers.tool_prompts import encode_question
 from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
 from compute.exact.transformer import GGUF_VERSION
-from compute.exact.transformer.decoder import Decoder, shared_length
+from compute.exact.transformer.decoder import shared_length
 from compute.exact.transformer.sampling import TokenSampling
-from compute.pretrained.api import ROLES, Pretrained
+from compute.pretrained.api import ROLES, Pretrained, is_in_memory, load_shared
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import (
     CHAT_TOKENS_MAX,
@@ -105,6 +105,11 @@ class WritingSkill(TransformerSkill, ABC):
         """Of a question, as canonical JSON."""
         return GGUF_INPUT_BYTES_MAX if self._arithmetic == GGUF_VERSION else LONG_INPUT_BYTES_MAX
 
+    @property
+    def is_in_memory(self) -> bool:
+        """Whether a writer would share its weights with one that is open on this machine."""
+        return is_in_memory(self.pretrained, self._arithmetic)
+
     def open_drafters(self, draft: Pretrained | None = None) -> list[Drafter]:
         """The default ones, and this draft model. Raises as `open_drafters`."""
         return open_drafters(self.pretrained, draft)
@@ -112,7 +117,7 @@ class WritingSkill(TransformerSkill, ABC):
     def open_writer(self, drafters: Sequence[Drafter] | None = None) -> AnswerWriter:
         """drafters: by default, those of `open_drafters`."""
         drafters = self.open_drafters() if drafters is None else drafters
-        decoder = self.pretrained.load(Decoder, self._arithmetic).adapted(self.factors())
+        decoder = load_shared(self.pretrained, self._arithmetic).adapted(self.factors())
         return AnswerWriter(decoder, self.pretrained.coder, self._opening(), drafters)
 
     @abstractmethod

@@ -174,6 +174,7 @@ class Engine:
         """Questions have numbers, and canonical inputs. Only `WRITING` takes several steps.
 
         callers: of the added questions whose attention cache is kept for a next turn.
+        After Unavailable(`weights_damaged`), only a new engine can answer.
         """
         steps: dict[int, EngineStep] = {}
         batches: dict[tuple[Skill, int], dict[int, ReadQuestion]] = defaultdict(dict)
@@ -221,11 +222,13 @@ class Engine:
 def _open_writer(skill: "WritingSkill", draft: "Pretrained | None") -> "AnswerWriter":
     """A draft model that does not load is left out, since the answers are the same without it."""
     from compute.answers.drafts.choosing import describe_misfit
+    from compute.pretrained.api import is_in_memory
 
     drafters = None
     if draft is not None and not describe_misfit(draft, skill.pretrained):
         try:
-            both = draft.weights_bytes + skill.pretrained.weights_bytes
+            both = 0 if is_in_memory(draft) else draft.weights_bytes
+            both += 0 if skill.is_in_memory else skill.pretrained.weights_bytes
             require_memory(both, "the model with its draft model", "choose a smaller draft model")
             drafters = skill.open_drafters(draft)
         except (AiosError, OSError, MemoryError) as fault:

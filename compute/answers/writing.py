@@ -80,7 +80,10 @@ class AnswerWriter:
             self._kept.keep(answer.caller, answer.tokens[: answer.start], answer.cache)
 
     def advance(self) -> None:
-        """One pass for all: tokens for those that answer, and a part of the others' prompts."""
+        """One pass for all: tokens for those that answer, and a part of the others' prompts.
+
+        No answer has ended until this has returned. Raises as `Decoder.verify_weights`.
+        """
         answers = self._admit()
         # A prompt keeps the processor busy, so drafts beside it would gain nothing.
         are_prompts_read = all(len(answer.tokens) > answer.start for answer in answers.values())
@@ -88,6 +91,8 @@ class AnswerWriter:
             answers = self._pass_with_drafts(self._speculator, answers)
         if answers:
             self._pass(list(answers.values()))
+        if any(answer.has_ended for answer in self.answers.values()):
+            self._decoder.verify_weights()
 
     def _pass_with_drafts(
         self, speculator: Speculator, answers: dict[int, GrowingAnswer]

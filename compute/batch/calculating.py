@@ -134,7 +134,7 @@ def _load_alone(task: RowTask) -> None:
     if task in _LARGE_WITH_WEIGHTS:
         return
     _unload_large()
-    require_memory(task.base_bytes, task.title, _LESS_MEMORY)
+    require_memory(task.loading_bytes, task.title, _LESS_MEMORY)
     task.load()
     _LARGE_WITH_WEIGHTS.add(task)
 

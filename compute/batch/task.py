@@ -208,6 +208,11 @@ class RowTask(ABC):
         return 2 * self.model.base.parameters if self.model.base else 0
 
     @property
+    def loading_bytes(self) -> int:
+        """About what loading its pretrained base would now take of the machine's memory."""
+        return self.base_bytes
+
+    @property
     def knows_work(self) -> bool:
         """Whether `estimate_work` is close enough to refuse a part for its time."""
         return False

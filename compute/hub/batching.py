@@ -153,7 +153,7 @@ class Batcher:
         return ticket, receive
 
     async def _follow(self, ticket: _Ticket, steps: Any, on_piece: OnPiece | None) -> EngineStep:
-        tries, text, told = 1, "", 0
+        tries, text, told = 1, "", ""
         while True:
             step: EngineStep | None = await steps.receive()
             if step is None:
@@ -164,9 +164,12 @@ class Batcher:
                 self._idle.unpark_all()
                 continue
             text += step.require().piece
-            if on_piece is not None and len(text) > told:
-                await on_piece(text[told:])
-                told = len(text)
+            if not (text.startswith(told) or (told.startswith(text) and step.digest is None)):
+                # The engine before had damaged weights, and what it has written is out.
+                raise Unavailable("agent_failed", "the model has failed", Trait.AGAIN)
+            if on_piece is not None and len(text) > len(told):
+                await on_piece(text[len(told) :])
+                told = text
             if step.digest is not None:
                 return step
 

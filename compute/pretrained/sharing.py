@@ -6,6 +6,7 @@ stale copy is never opened. Norms and biases come from the model's own files at 
 """
 
 import io
+import logging
 import pickle
 import struct
 from functools import cache, partial
@@ -33,6 +34,8 @@ SHARED_BYTES_MIN: Final = 64 << 20
 _ARRANGING_FOLDERS: Final = ("exact/float32", "exact/quantized", "exact/transformer", "pretrained")
 _PLACE: Final = struct.Struct("<Q")
 
+log = logging.getLogger(__name__)
+
 
 def load_shared(
     model: Pretrained, arithmetic: int | None = None, on_progress: OnStep = quietly
@@ -42,7 +45,7 @@ def load_shared(
     The caller owes `Decoder.verify_weights` before a result leaves. Raises as `Pretrained.load`.
     """
     arithmetic = model.arithmetic if arithmetic is None else arithmetic
-    if arithmetic == 1 or not _is_shared(model):
+    if not _is_shared(model, arithmetic):
         return model.load(Decoder, arithmetic, on_progress)
     model.check_version(arithmetic)
     check_memory(model.weights_bytes)
@@ -65,16 +68,16 @@ def load_shared(
     return Decoder(network, copy)
 
 
-def is_in_memory(model: Pretrained) -> bool:
+def is_in_memory(model: Pretrained, arithmetic: int | None = None) -> bool:
     """Tell whether `load_shared` would share weights that some process has mapped already."""
-    return _is_shared(model) and count_mapped_bytes(_name_model(model)) > 0
+    return _is_shared(model, arithmetic) and count_mapped_bytes(_name_model(model)) > 0
 
 
-def _is_shared(model: Pretrained) -> bool:
+def _is_shared(model: Pretrained, arithmetic: int | None) -> bool:
     """A model that came with a job has no files. It may be confidential, and is never written."""
     has_files = bool(model.weights) and not model.takes_images
     is_fit = has_files and model.architecture.is_decoder and find_folder() is not None
-    return is_fit and model.weights_bytes >= SHARED_BYTES_MIN
+    return is_fit and arithmetic != 1 and model.weights_bytes >= SHARED_BYTES_MIN
 
 
 def _name_model(model: Pretrained) -> str:
@@ -96,6 +99,7 @@ def _arrange(
     model: Pretrained, arithmetic: int, draft: Draft, on_progress: OnStep
 ) -> Decoder | None:
     """Arrange the model, and write its copy. Gives the decoder only if the disk has refused."""
+    log.info("arranging %s for later starts, in %s", model.title, draft.path.parent)
     arranged: Arranged = {}
     with model.open_tensors(on_progress=on_progress, is_kept=True) as tensors:
         network = open_llama(model.architecture, tensors, arithmetic, arranged)

@@ -3,6 +3,7 @@
 import os
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
 from operator import index
@@ -13,8 +14,9 @@ from compute.answers.drafts.api import Speculator, open_draft, open_drafters
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import Float64s
 from compute.exact.transformer import VERSION
-from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.decoder import KeyValueCache
 from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.lora import LoraFactors
 from compute.exact.transformer.sampling import ChosenToken, TokenSampling, repeat
 from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.api import (
@@ -27,13 +29,14 @@ from compute.pretrained.api import (
     check_use,
     embedding_rule,
     find_base,
+    load_shared,
     open_base,
     open_pretrained,
     quietly,
 )
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.documents import FileMalformed, parse_json
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
@@ -142,8 +145,7 @@ class Assistant:
                 cast(Pretrained | str | Path, model), check_decoder, on_progress
             )
             arithmetic = self.pretrained.arithmetic if arithmetic is None else arithmetic
-            drafters = open_drafters(self.pretrained, draft, on_progress)
-            self._decoder = self.pretrained.load(Decoder, arithmetic, on_progress)
+            self._factors: LoraFactors = {}
             self._id = self.pretrained.id
             _warn_of_head(self.pretrained)
         elif (recipe := tuned.family.recipe_of(LoraRecipe)) is None or not recipe.is_chat:
@@ -151,13 +153,12 @@ class Assistant:
         else:
             self.pretrained = find_base(recipe.base, on_progress=on_progress)
             recipe.check_fit(self.pretrained.architecture)
-            arithmetic, factors = recipe.arithmetic, recipe.factors(tuned.parameters)
-            drafters = open_drafters(self.pretrained, draft, on_progress)
-            self._decoder = self.pretrained.load(Decoder, arithmetic, on_progress).adapted(factors)
+            arithmetic, self._factors = recipe.arithmetic, recipe.factors(tuned.parameters)
             blobs = (*tuned.family.documents, write_parameters(tuned.parameters))
             self._id = sha256(b"".join(map(cid_of, blobs))).hexdigest()
-        self._arithmetic, self._cache = arithmetic, KeyValueCache()
-        self._speculator = Speculator(self._decoder, self.pretrained.coder.stops, drafters)
+        self._arithmetic = arithmetic
+        self._drafters = open_drafters(self.pretrained, draft, on_progress)
+        self._load(on_progress)
         self._others: dict[tuple[str, int], Assistant] = {}
 
     def answer(
@@ -170,7 +171,8 @@ class Assistant:
         """on_text: gets each new piece of the text.
 
         Raises Invalid: `chat_malformed`, `text_malformed`, `chat_template_missing`,
-        `context_exceeded`, `sampling_malformed`, `pretrained_malformed`.
+        `context_exceeded`, `sampling_malformed`, `pretrained_malformed`. After
+        Unavailable(`weights_damaged`), it has new weights, and can be asked again.
         """
         if tokens_max < 1:
             raise Invalid("sampling_malformed", "an answer needs at least one token")
@@ -186,9 +188,10 @@ class Assistant:
                 yield step.token
 
         text = ""
-        for piece in coder.decode_pieces(tokens()):
-            on_text(piece)
-            text += piece
+        with self._guarding():
+            for piece in coder.decode_pieces(tokens()):
+                on_text(piece)
+                text += piece
         return self._answer_of(text, sampling, prompt, chosen)
 
     def check(self, messages: Sequence[ChatMessage], answer: ChatAnswer) -> bool:
@@ -208,13 +211,31 @@ class Assistant:
             return self._others[wanted].check(messages, answer)
         coder, tokens = self.pretrained.coder, answer.tokens
         prompt = coder.encode_chat(messages)
-        try:
-            chosen = repeat(self._decoder, prompt, tokens, answer.sampling)
-        except Invalid:
-            return False
+        with self._guarding():
+            try:
+                chosen = repeat(self._decoder, prompt, tokens, answer.sampling)
+            except Invalid:
+                return False
         text = "".join(coder.decode_pieces(token for token in tokens if token not in coder.stops))
         is_one_answer = coder.stops.isdisjoint(tokens[:-1])
         return is_one_answer and answer == self._answer_of(text, answer.sampling, prompt, chosen)
+
+    def _load(self, on_progress: OnStep = quietly) -> None:
+        decoder = load_shared(self.pretrained, self._arithmetic, on_progress)
+        self._decoder = decoder.adapted(self._factors) if self._factors else decoder
+        self._cache = KeyValueCache()
+        self._speculator = Speculator(self._decoder, self.pretrained.coder.stops, self._drafters)
+
+    @contextmanager
+    def _guarding(self) -> Iterator[None]:
+        """Verify shared weights after their use, and replace them if they are damaged."""
+        try:
+            yield
+            self._decoder.verify_weights()
+        except Unavailable as fault:
+            if fault.has(Trait.AGAIN):
+                self._load()
+            raise
 
     def _answer_of(
         self, text: str, sampling: TokenSampling, prompt: list[int], chosen: list[ChosenToken]

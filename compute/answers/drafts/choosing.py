@@ -8,8 +8,7 @@ from compute.answers.drafts.drafter import Drafter
 from compute.answers.drafts.forced import ForcedDrafter
 from compute.answers.drafts.lookup import LookupDrafter
 from compute.answers.drafts.model import ModelDrafter
-from compute.exact.transformer.decoder import Decoder
-from compute.pretrained.api import Pretrained, check_memory, open_pretrained
+from compute.pretrained.api import Pretrained, check_memory, load_shared, open_pretrained
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import OnStep, quietly
 
@@ -29,7 +28,7 @@ def open_drafters(
     drafters: list[Drafter] = [ForcedDrafter(model.coder.token_bytes), LookupDrafter()]
     if draft is not None:
         check_draft(draft, [model])
-        decoder = draft.load(Decoder, on_progress=on_progress)
+        decoder = load_shared(draft, on_progress=on_progress)  # Wrong guesses need no guard.
         drafters.append(ModelDrafter(decoder, model.architecture.vocabulary))
     return drafters
 

@@ -54,7 +54,7 @@ from compute.batch.task import BYTES_PER_TOKEN, FRAME_BYTES, RowTask
 from compute.batch.writing import AnsweredBlocks, WrittenOutput, find_error
 from compute.exact.transformer.architecture import TERMS_MAX, Architecture
 from compute.models.overtime import check_overtime
-from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.progress import OnStep
 from p2p_aios.types.answers import ModelQuestion, Skill
 
@@ -109,6 +109,10 @@ class ChatTask(RowTask):
     @property
     def base_bytes(self) -> int:
         return int(self.skill.pretrained.weights_bytes) if self.knows_work else super().base_bytes
+
+    @property
+    def loading_bytes(self) -> int:
+        return 0 if self.skill.is_in_memory else self.base_bytes
 
     def takes_rows(self, count: int) -> bool:
         return count <= PART_CHATS_MAX and super().takes_rows(count)
@@ -177,6 +181,16 @@ class ChatTask(RowTask):
         vars(self).pop("_engine", None)
 
     def answer(self, rows: Sequence[bytes]) -> list[RowResult]:
+        """If the shared weights prove damaged, all rows are calculated again with new ones."""
+        try:
+            return self._answer(rows)
+        except Unavailable as fault:
+            if not fault.has(Trait.AGAIN):
+                raise
+        self.unload()
+        return self._answer(rows)
+
+    def _answer(self, rows: Sequence[bytes]) -> list[RowResult]:
         results: dict[int, RowResult] = {}
         waiting, running = enumerate(rows), set[int]()
         try:
