@@ -63,7 +63,7 @@ def load_shared(
     if copy is None:
         return model.load(Decoder, arithmetic, on_progress)
     with model.open_files(on_progress) as tensors:
-        network = open_llama(model.architecture, tensors, arithmetic, _decode(copy))
+        network = open_llama(model.architecture, tensors, arithmetic, _CopyReader(copy).load())
         prepare_steps(network, arithmetic)
     return Decoder(network, copy)
 
@@ -104,37 +104,37 @@ def _arrange(
     with model.open_tensors(on_progress=on_progress, is_kept=True) as tensors:
         network = open_llama(model.architecture, tensors, arithmetic, arranged)
     step = sized_step("writing the arranged model", model.weights_bytes)
-    is_written = draft.publish(_encode(arranged), partial(on_progress, step))
+    is_written = draft.publish(_CopyWriter().list_pieces(arranged), partial(on_progress, step))
     return None if is_written else Decoder(network)
 
 
-def _encode(arranged: Arranged) -> list[memoryview]:
-    """List the pieces of a copy, without copying an array."""
-    pieces, size = list[memoryview](), 0
+class _CopyWriter(pickle.Pickler):
+    def __init__(self) -> None:
+        self._index, self._pieces, self._size = io.BytesIO(), list[memoryview](), 0
+        super().__init__(self._index)
 
-    class Pickler(pickle.Pickler):
-        def persistent_id(self, value: object) -> object:
-            nonlocal size
-            if not isinstance(value, np.ndarray):
-                return None
-            offset, padding = size, bytes(-value.nbytes % CACHE_LINE_BYTES)
-            pieces.extend([value.ravel().view(np.uint8).data, memoryview(padding)])
-            size += value.nbytes + len(padding)
-            return value.shape, value.dtype, offset
+    def list_pieces(self, arranged: Arranged) -> list[memoryview]:
+        """List the pieces of a copy, without copying an array."""
+        self.dump(arranged)
+        return [*self._pieces, memoryview(self._index.getvalue() + _PLACE.pack(self._size))]
 
-    Pickler(index := io.BytesIO()).dump(arranged)
-    return [*pieces, memoryview(index.getvalue() + _PLACE.pack(size))]
+    def persistent_id(self, value: object) -> object:
+        if not isinstance(value, np.ndarray):
+            return None
+        offset, padding = self._size, bytes(-value.nbytes % CACHE_LINE_BYTES)
+        self._pieces += [value.ravel().view(np.uint8).data, memoryview(padding)]
+        self._size += value.nbytes + len(padding)
+        return value.shape, value.dtype, offset
 
 
-def _decode(copy: MappedCopy) -> Arranged:
-    """The arrays are read-only views of the copy, which only this user can have written."""
-    content = np.frombuffer(copy.content, np.uint8)
+class _CopyReader(pickle.Unpickler):
+    """Its arrays are read-only views of the copy, which only this user can have written."""
 
-    class Unpickler(pickle.Unpickler):
-        def persistent_load(self, place: Any) -> object:
-            shape, dtype, offset = place
-            return np.ndarray(shape, dtype, content, offset)
+    def __init__(self, copy: MappedCopy) -> None:
+        (start,) = _PLACE.unpack(copy.content[-_PLACE.size :])
+        super().__init__(io.BytesIO(copy.content[start:]))
+        self._content = np.frombuffer(copy.content, np.uint8)
 
-    (start,) = _PLACE.unpack(copy.content[-_PLACE.size :])
-    arranged: Arranged = Unpickler(io.BytesIO(copy.content[start:])).load()
-    return arranged
+    def persistent_load(self, place: Any) -> object:
+        shape, dtype, offset = place
+        return np.ndarray(shape, dtype, self._content, offset)

@@ -18,7 +18,10 @@ FIRST = {"memory/memory.limit_in_bytes": 900, "memory/memory.usage_in_bytes": 80
         ("2:memory:/x", FIRST | {"memory/memory.stat": "active_file 1\ntotal_active_file 5"}, 105),
     ],
 )
-def test_the_tightest_limit_counts_and_cached_files_are_free(tmp_path, groups, files, free):
+def test_the_tightest_limit_counts_and_cached_files_are_free(
+    tmp_path, monkeypatch, groups, files, free
+):
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path))  # Here no model is mapped.
     texts = {f"sys/fs/cgroup/{name}": text for name, text in files.items()}
     texts |= {"proc/self/cgroup": groups, "proc/meminfo": "MemFree: 1 kB\nMemAvailable:   2 kB"}
     for name, text in texts.items():

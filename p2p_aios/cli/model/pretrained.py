@@ -106,7 +106,8 @@ def chat(
         raise typer.BadParameter("the message is empty")
     if not temperature and (seed or top_p < 1):
         warn("--seed and --top-p have no effect without a --temperature")
-    refuse_unexported(model)
+    if not is_pretrained(model):  # The other formats take long to import.
+        refuse_unexported(model)
     tuned = ModelFlags().load(model) if _is_trained(model) else None
     with open_steps() as show:
         opened = tuned or open_pretrained(model, on_progress=show, check=check_chats)

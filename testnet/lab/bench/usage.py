@@ -128,6 +128,12 @@ def _rss_mb(pid: int) -> float:
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmRSS:"))
 
 
+def private_memory_mb(pid: int) -> float:
+    """Memory of a process that no other process has mapped. Raises OSError."""
+    lines = (_PROC / str(pid) / "smaps_rollup").read_text().splitlines()
+    return sum(int(line.split()[1]) for line in lines if line.startswith("Private_")) * 1024 / 1e6
+
+
 def peak_memory_mb(pid: int) -> float:
     """Largest memory of a process so far. 0 if it has ended."""
     # The figure of `os.wait4` also counts the memory of the process from which it was forked.

@@ -1,6 +1,8 @@
 """Stored machine code is only used if it is whole and belongs to today's sources."""
 
 import fcntl
+import subprocess
+import sys
 from contextlib import suppress
 from types import SimpleNamespace
 
@@ -8,8 +10,11 @@ import numba
 from numba.core import event
 
 from compute.exact import compiling
+from compute.exact.compiler_progress import COMPILING, watching_compiler
 from compute.exact.compiling import compiled
+from compute.exact.transformer.known_steps import choose_layout
 from p2p_aios.system.files import try_lock
+from tests.sources import ROOT
 
 
 def double(x: int) -> int:
@@ -33,6 +38,25 @@ def test_code_that_is_stale_damaged_or_not_storable_is_compiled_again(tmp_path, 
     path.unlink()
     path.mkdir()
     assert [is_loaded(), is_loaded()] == [False, False]
+
+
+def test_a_listener_hears_only_of_code_that_is_not_stored(tmp_path, monkeypatch):
+    monkeypatch.setattr(numba.config, "CACHE_DIR", str(tmp_path))
+    steps = []
+    with watching_compiler(lambda step, _: steps.append(step)):
+        assert [is_loaded(), is_loaded(), is_loaded(b"new")] == [False, True, False]
+    assert steps == [f"{COMPILING}: kernel 1", f"{COMPILING}: kernel 2"]
+
+
+def test_stored_kernels_load_without_the_compiler_and_other_slow_imports():
+    program = (
+        "import sys, compute.sdk.pretrained\n"
+        "from compute.exact.transformer.known_steps import choose_layout\n"
+        "choose_layout('Q8_0')\n"
+        "print(*{'numba.np.arraymath', 'pyarrow', 'trio'} & set(sys.modules))"
+    )
+    choose_layout("Q8_0")
+    assert subprocess.check_output([sys.executable, "-c", program], cwd=ROOT) == b"\n"
 
 
 def test_it_waits_for_the_code_of_another_process_but_not_for_ever(tmp_path, monkeypatch):

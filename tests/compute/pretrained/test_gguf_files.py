@@ -173,8 +173,9 @@ def test_a_file_is_found_as_a_base(path, monkeypatch):
 
 
 def test_an_assistant_loads_with_progress_and_its_answer_is_checked(path):
-    shares, messages = [], [{"role": "user", "content": "Hi"}]
-    assistant = Assistant(write_gguf(path), on_progress=lambda _, share: shares.append(share))
+    told, messages = [], [{"role": "user", "content": "Hi"}]
+    assistant = Assistant(write_gguf(path), on_progress=lambda *step: told.append(step))
+    shares = [share for step, share in told if not step.startswith("compiling")]
     assert (shares, shares[0], shares[-1]) == (sorted(set(shares)), 0, 1)
     answer = assistant.answer(messages, tokens_max=5)
     assert answer.arithmetic == 3

@@ -30,7 +30,7 @@ from testnet.lab.bench.gguf.peer import (
     open_library,
 )
 from testnet.lab.bench.learning.transformer import median_ratio
-from testnet.lab.bench.usage import peak_memory_mb
+from testnet.lab.bench.usage import peak_memory_mb, private_memory_mb
 
 MODEL: Final = "HuggingFaceTB/SmolLM2-1.7B-Instruct"
 SMALL_MODEL: Final = "HuggingFaceTB/SmolLM2-135M-Instruct"
@@ -104,6 +104,7 @@ def measure_usual(texts: Sequence[str], report: Report) -> Measured:
     prompt = tokens[:SHORT_PROMPT]
     _compile(path, report)
     _compare_starts(table, path, "".join(model.coder.decode_pieces(prompt)))
+    _measure_second_process(table, path, tokens[:CONTEXT])
     with _open_sides(path, CHATS, CONTEXT, list(PEERS)) as sides:
         _compare_speeds(table, "", sides, tokens[:CONTEXT], (1, CHATS))
         some = {name: sides[name] for name in (OURS, *_ATTENTIONS)}
@@ -211,6 +212,17 @@ def _compare_starts(table: Comparison, path: Path, prompt: str) -> None:
                 side.ask("answer", prompt)
                 own.append(time.perf_counter() - start_s)
     table.add("start", "s", {name: own[1:] for name, own in seconds.items()})
+
+
+def _measure_second_process(table: Comparison, path: Path, prompt: Sequence[int]) -> None:
+    """What a process adds to the machine's memory, beside one that runs the same model."""
+    with open_contender(path, 1, CONTEXT) as first, open_contender(path, 1, CONTEXT) as second:
+        for side in (first, second):
+            side.ask("prefill", prompt[:-STEPS])
+            side.ask("decode", 1, STEPS)
+        added_mb = private_memory_mb(second.process.pid)
+    table.note("gguf_second_process_mb", {OURS: round(added_mb, 1)})
+    table.note("gguf_second_process_share", {OURS: round(added_mb * 1e6 / path.stat().st_size, 3)})
 
 
 def _compare_speeds(
