@@ -51,9 +51,10 @@ PEERS: Final = {
     "no_mmap": PeerSettings(has_mmap=False),
     "no_flash": PeerSettings(has_mmap=False, has_flash_attention=False),
     "no_repack": PeerSettings(repacks=False, has_flash_attention=False),
+    "only_flash": PeerSettings(repacks=False),
 }
-DRAFT_PEERS: Final = {name: own for name, own in PEERS.items() if name != "default"}
-"""The default differs from `no_mmap` only in memory and start."""
+"""With AVX-512, llama.cpp reads a prompt faster if it does not repack its weights."""
+DRAFT_PEERS: Final = {name: PEERS[name] for name in ("no_mmap", "no_flash", "no_repack")}
 KERNELS: Final = {
     "generic": {"NUMBA_CPU_NAME": "generic", "NUMBA_CPU_FEATURES": ""},
     "AVX2": {"NUMBA_CPU_NAME": "haswell", "NUMBA_CPU_FEATURES": "+avx2,+fma,+f16c"},
@@ -132,11 +133,11 @@ def measure_large(texts: Sequence[str], report: Report) -> Measured:
     path, large = quantized_file(model, report), random_file(model, report)
     tokens, piece = _read_tokens(path, texts, LONG_CONTEXT), CONTEXT // 2
     _compile(path, report)
-    with _open_sides(path, 1, LONG_CONTEXT, _ATTENTIONS) as sides:
+    with _open_sides(path, 1, LONG_CONTEXT, [*_ATTENTIONS, "only_flash"]) as sides:
         _fill(table, sides, tokens)
         _compare_speeds(table, "4096_", sides, tokens[-piece:], (1,), LONG_CONTEXT - piece)
     report("loading the 8B file")
-    with _open_sides(large, 1, CONTEXT, ["no_mmap"]) as sides:
+    with _open_sides(large, 1, CONTEXT, ["no_mmap", "only_flash"]) as sides:
         _compare_speeds(table, "8b_", sides, tokens[:PROMPT_8B], (1,))
     return table.figures, table.peers
 
