@@ -10,6 +10,8 @@ from typing import Final
 from p2p_aios.progress import OnStep
 
 COMPILING: Final = "compiling for this processor, only this once"
+_KERNELS_PER_LINE: Final = 4
+"""Of the log."""
 _REPORT: Final = ContextVar[Callable[[], None]]("report", default=lambda: None)
 
 log = logging.getLogger(__name__)
@@ -21,9 +23,10 @@ def watching_compiler(on_progress: OnStep) -> Iterator[None]:
     numbers = count(1)
 
     def report() -> None:
-        if (number := next(numbers)) == 1:
-            log.info(COMPILING)
-        on_progress(f"{COMPILING}: kernel {number}", 0)
+        step = f"{COMPILING}: kernel {(number := next(numbers))}"
+        if number % _KERNELS_PER_LINE == 1:
+            log.info(step)
+        on_progress(step, 0)
 
     token = _REPORT.set(report)
     try:

@@ -9,7 +9,8 @@ import io
 import logging
 import pickle
 import struct
-from functools import cache, partial
+from contextlib import suppress
+from functools import partial
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
@@ -24,6 +25,7 @@ from compute.exact.transformer.opening import name_arrangement, open_llama, prep
 from compute.pretrained.hashes import sized_step
 from compute.pretrained.model import Pretrained, find_listener
 from compute.pretrained.room import check_memory
+from p2p_aios import __version__
 from p2p_aios.progress import OnStep, quietly
 from p2p_aios.system.copies.drafts import Draft, open_draft
 from p2p_aios.system.copies.folder import count_mapped_bytes, find_folder
@@ -52,6 +54,8 @@ def load_shared(
     on_progress = find_listener(on_progress)
     with watching_compiler(on_progress):
         arrangement = name_arrangement(arithmetic, model.format.block_types())
+    if _hash_code() != _IMPORTED_CODE:  # After an update, this process may run parts of both.
+        return model.load(Decoder, arithmetic, on_progress)
     name = _name_model(model) + sha256(arrangement.encode()).hexdigest()[:16]
     if (copy := open_copy(name)) is None:
         with open_draft(name, model.weights_bytes, on_progress) as draft:
@@ -82,17 +86,20 @@ def _is_shared(model: Pretrained, arithmetic: int | None) -> bool:
 
 def _name_model(model: Pretrained) -> str:
     """The beginning of the names of its copies. People can recognize the id in it."""
-    return f"{model.id[:16]}-{sha256(model.id.encode() + _hash_code()).hexdigest()[:32]}-"
+    return f"{model.id[:16]}-{sha256(model.id.encode() + _IMPORTED_CODE).hexdigest()[:32]}-"
 
 
-@cache
 def _hash_code() -> bytes:
     """Hash whole folders, so that no file that takes part in arranging can be forgotten."""
-    digest, package = sha256(np.__version__.encode()), Path(__file__).parents[1]
+    digest, package = sha256(f"{__version__} {np.__version__}".encode()), Path(__file__).parents[1]
     for folder in _ARRANGING_FOLDERS:
         for path in sorted((package / folder).rglob("*.py")):
-            digest.update(path.read_bytes())
+            with suppress(OSError):  # An update may just remove it.
+                digest.update(path.read_bytes())
     return digest.digest()
+
+
+_IMPORTED_CODE: Final = _hash_code()
 
 
 def _arrange(
@@ -103,7 +110,7 @@ def _arrange(
     arranged: Arranged = {}
     with model.open_tensors(on_progress=on_progress, is_kept=True) as tensors:
         network = open_llama(model.architecture, tensors, arithmetic, arranged)
-    step = sized_step("writing the arranged model", model.weights_bytes)
+    log.info(step := sized_step("writing the arranged model", model.weights_bytes))
     is_written = draft.publish(_CopyWriter().list_pieces(arranged), partial(on_progress, step))
     return None if is_written else Decoder(network)
 

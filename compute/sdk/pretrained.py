@@ -230,7 +230,11 @@ class Assistant:
     def _guarding(self) -> Iterator[None]:
         """Verify shared weights after their use, and replace them if they are damaged."""
         try:
-            yield
+            try:
+                yield
+            except Invalid:  # Damaged weights may overflow.
+                self._decoder.verify_weights()
+                raise
             self._decoder.verify_weights()
         except Unavailable as fault:
             if fault.has(Trait.AGAIN):

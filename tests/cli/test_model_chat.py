@@ -6,9 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from compute.exact.transformer.decoder import Decoder
 from compute.sdk.pretrained import Assistant, ChatAnswer, TokenSampling, open_pretrained
 from p2p_aios.cli.model import pretrained
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 
 pytestmark = pytest.mark.xdist_group("numba")
@@ -47,6 +48,14 @@ def test_ctrl_c_stops_only_the_answer(run, folder, monkeypatch):
     monkeypatch.setattr(pretrained, "say_piece", Mock(side_effect=[KeyboardInterrupt, *range(9)]))
     ran = run("model", "chat", folder, "--max-tokens", "2")
     assert (ran.code, ran.err.count("stopped"), ran.err.count("was cut")) == (0, 1, 1)
+
+
+def test_damaged_weights_do_not_end_a_person_s_chat(run, folder, monkeypatch):
+    type_in(monkeypatch, b"one\ntwo\n", is_terminal=True)
+    faults = [Unavailable("weights_damaged", "ask again", Trait.AGAIN), None]
+    monkeypatch.setattr(Decoder, "verify_weights", Mock(side_effect=faults))
+    ran = run("model", "chat", folder, "--max-tokens", "2")
+    assert (ran.code, ran.err.count("weights_damaged"), ran.err.count("was cut")) == (0, 1, 1)
 
 
 @pytest.mark.parametrize("wrong", [("--top-p", "90"), ("--temperature", "nan"), ("-m", " ")])

@@ -17,7 +17,7 @@ from p2p_aios.cli.shell.bases import DraftOption
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.terminal import say, say_piece, warn
 
 if TYPE_CHECKING:
@@ -120,10 +120,10 @@ def chat(
         asked = [*history, {"role": "user", "content": text}]
         try:
             answer = assistant.answer(asked, sampling, tokens_max, on_text)
-        except (Invalid, KeyboardInterrupt) as fault:
-            if not is_typed:
+        except (Invalid, Unavailable, KeyboardInterrupt) as fault:
+            if not is_typed or (isinstance(fault, Unavailable) and not fault.has(Trait.AGAIN)):
                 raise
-            why = [str(fault)] if isinstance(fault, Invalid) else ["", "stopped"]
+            why = ["", "stopped"] if isinstance(fault, KeyboardInterrupt) else [str(fault)]
             warn(*why, "the model will not remember this message")
             continue
         _end_answer(answer, tokens_max)

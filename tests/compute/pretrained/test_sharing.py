@@ -1,5 +1,7 @@
 """Shared weights give the bits of a process's own, and no damage to their copy reaches a result."""
 
+import errno
+import fcntl
 import gc
 import json
 import os
@@ -8,6 +10,7 @@ import weakref
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
+from unittest.mock import Mock
 
 import cloudpickle
 import pytest
@@ -23,7 +26,7 @@ from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.hub.batching import Batcher, BatchLimits
 from compute.pretrained import hashes, sharing
 from compute.pretrained.api import is_in_memory, load_shared, open_pretrained
-from compute.sdk.pretrained import Assistant
+from compute.sdk.pretrained import Assistant, Embedder
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system import memory
 from p2p_aios.system.copies import drafts, folder
@@ -43,6 +46,10 @@ MODELS = {
     "mixed": lambda path: write_gguf(path / "model.gguf", kinds={"blk.0.attn_v.weight": "F16"}),
     "safetensors": lambda path: tiny.write_pretrained(path, tiny.QWEN3),
 }
+OBSTACLES = (
+    *("no folder", "empty file", "read-only", "no locks", "no room", "failing write"),
+    *("small", "first", "updated"),
+)
 
 
 @pytest.fixture(autouse=True)
@@ -121,12 +128,21 @@ def test_those_that_start_at_once_arrange_once(model, arrangings, place):
     assert (len(arrangings), only(place).suffix) == (1, ".weights")
 
 
-@pytest.mark.parametrize("obstacle", ["no folder", "no room", "failing write", "small", "first"])
+@pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_without_a_copy_the_model_is_arranged_in_memory(tmp_path, monkeypatch, place, obstacle):
     model = open_pretrained(tiny.write_pretrained(tmp_path / "model"))
     arithmetic = 1 if obstacle == "first" else 2
     if obstacle == "no folder":
         place.parent.touch()
+    elif obstacle == "empty file":
+        place.parent.mkdir()
+        place.touch()
+    elif obstacle == "read-only":
+        monkeypatch.setattr(drafts, "open_handle", Mock(side_effect=OSError(errno.EROFS, "")))
+    elif obstacle == "no locks":
+        monkeypatch.setattr(fcntl, "flock", Mock(side_effect=OSError(errno.ENOLCK, "")))
+    elif obstacle == "updated":
+        monkeypatch.setattr(sharing, "_hash_code", lambda: b"not what this process runs")
     elif obstacle == "no room":
         monkeypatch.setattr(folder, "FOLDER_BYTES_MAX", 1000)
     elif obstacle == "failing write":
@@ -134,12 +150,28 @@ def test_without_a_copy_the_model_is_arranged_in_memory(tmp_path, monkeypatch, p
     elif obstacle == "small":
         monkeypatch.setattr(sharing, "SHARED_BYTES_MIN", model.weights_bytes + 1)
     assert logits(load_shared(model, arithmetic)) == logits(model.load(Decoder, arithmetic))
-    assert not list(place.glob("*"))
+    assert not any(path.stat().st_size for path in place.glob("*"))
+
+
+def test_the_folder_may_be_a_link_and_a_copy_is_named_after_its_model(model, tmp_path, place):
+    for own in (place.parent, other := tmp_path / "other disk"):
+        own.mkdir()
+    place.symlink_to(other)
+    load_shared(model)
+    assert only(other).name.startswith(model.id[:16])
+    assert 1 <= only(other).stat().st_size / model.weights_bytes < 1.2
+
+
+def test_encoders_and_those_who_train_write_no_copy(tmp_path, model, place):
+    Embedder(tiny.write_pretrained(tmp_path / "encoder", tiny.BERT)).embed(["hello"])
+    model.load(Decoder)
+    assert not place.exists()
 
 
 def test_other_weights_code_or_layouts_get_a_copy_of_their_own(model, monkeypatch, arrangings):
     wanted = logits(load_shared(model))
-    monkeypatch.setattr(sharing, "_hash_code", lambda: b"another release")
+    monkeypatch.setattr(sharing, "__version__", "another release")
+    monkeypatch.setattr(sharing, "_IMPORTED_CODE", sharing._hash_code())
     assert logits(load_shared(model)) == wanted
     layout = opening.choose_layout("Q8_0")
     other = Layout(layout.tiles, 1 if layout.streams > 1 else 2)
@@ -219,6 +251,25 @@ def test_an_assistant_neither_answers_nor_judges_with_damaged_weights(model, pla
         with pytest.raises(Unavailable, match="weights_damaged"):
             use()
         assert use() == result
+
+
+def test_an_overflow_of_damaged_weights_is_not_blamed_on_the_question(model, place, monkeypatch):
+    assistant = Assistant(model)
+    scramble(only(place))
+    with monkeypatch.context() as patch:
+        patch.setattr(Decoder, "next_logits", Mock(side_effect=Invalid("pass_overflow", "")))
+        for fault in ("weights_damaged", "pass_overflow"):
+            with pytest.raises((Invalid, Unavailable), match=fault):
+                assistant.answer(chat("hello"))
+
+
+@pytest.mark.parametrize("damage", [scramble, cut])
+def test_a_damaged_draft_model_changes_no_answer(model, tmp_path, place, damage):
+    draft, opened = model, choose_model("chat", MODELS["mixed"](tmp_path / "large")).model
+    wanted, engine = Engine(opened).answer(QUESTION), Engine(opened, draft=draft)
+    (path,) = place.glob(f"{draft.id[:16]}*")
+    damage(path)
+    assert engine.answer(QUESTION).digest == wanted.digest
 
 
 def load_and_list(_request, inputs):
