@@ -11,7 +11,7 @@ import numpy as np
 
 from compute.exact.float32.kernels import Packed
 from compute.exact.graph.calls import Call
-from compute.exact.graph.floats import apply
+from compute.exact.graph.floats import charge_function
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.hidden import aligned, joint_shape
 from compute.exact.graph.meter import CALL_WORK, VALUE_WORK, check
@@ -25,9 +25,9 @@ def product_work(height: int, depth: int, width: int) -> int:
     return (height + 8) * (depth + 8) * (width + 16)
 
 
-def pack(call: Call, b: Tensor) -> Tensor | Packed:
+def pack(call: Call, b: Tensor, for_windows: bool = False) -> Tensor | Packed:
     """Lay out a matrix of weights, for `Call.prepared`."""
-    return call.loops.pack(call.loops.apply("factor", b))
+    return call.loops.pack(call.loops.apply("factor", b), for_windows)
 
 
 def by_weights(call: Call, a: Tensor, b: Tensor | Packed, bias: Tensor | None = None) -> Tensor:
@@ -36,8 +36,8 @@ def by_weights(call: Call, a: Tensor, b: Tensor | Packed, bias: Tensor | None = 
     check(a.ndim > 1 and a.shape[-1] == depth > 0, "the factors do not fit each other")
     call.make((*a.shape[1:-1], width), a.itemsize, 0)
     call.spend(product_work(prod(a.shape[1:-1]), depth, width) + 4 * CALL_WORK)
-    left = apply(call, "factor", a).reshape(-1, depth)
-    return call.loops.matmul(left, b, bias).reshape(*a.shape[:-1], width)
+    charge_function(call, "factor", a)
+    return call.loops.matmul(a.reshape(-1, depth), b, bias).reshape(*a.shape[:-1], width)
 
 
 def by_stacks(call: Call, a: Tensor, b: Tensor) -> Tensor:
@@ -53,7 +53,7 @@ def by_stacks(call: Call, a: Tensor, b: Tensor) -> Tensor:
     if not (a.size and b.size):
         return np.zeros((*stack, height, width), a.dtype)
     if a.dtype == np.float32:
-        a, b = (_stacked(call.loops.apply("factor", x), stack, (-1, stack[-1])) for x in (a, b))
+        a, b = (_stacked(x, stack, (-1, stack[-1])) for x in (a, b))
         c = call.loops.matmul_stacks(a, b)
     elif a.dtype == np.float64:
         a, b = (np.where(abs(x) < _DOUBLE_FACTOR_MIN, 0.0, x) for x in (a, b))

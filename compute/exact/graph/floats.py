@@ -17,8 +17,13 @@ LINE_WORK: Final = 400
 
 def apply(call: Call, function: Function, x: Tensor) -> Tensor:
     """Calculate a function of each value of float32."""
-    call.make_like(x, VALUE_WORK if function in ("factor", "relu") else PRODUCT_WORK, copies=2)
+    charge_function(call, function, x)
     return call.loops.apply(function, x)
+
+
+def charge_function(call: Call, function: Function, x: Tensor) -> None:
+    """Charge for `apply`, where a loop calculates the function on its way."""
+    call.make_like(x, VALUE_WORK if function in ("factor", "relu") else PRODUCT_WORK, copies=2)
 
 
 def reduced_shape(x: Tensor, axes: Sequence[int]) -> list[int]:

@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.float32.modes import check_modes
-from compute.exact.graph import known_integers, known_tables
+from compute.exact.graph import known_fusion, known_integers, known_tables
 from compute.exact.graph.form import TEXT, Attribute, Graph, Node, Tensor
 from compute.exact.graph.loops import Loops
 from compute.exact.graph.program import Program
@@ -22,6 +22,8 @@ KNOWN_HASH: Final = "abe8f88e59fb85540df89cf076704eaa97448b26cef8dfc5f7e704724f8
 """Of version 1. It never changes."""
 INTEGERS_HASH: Final = "73fe900282124c2e4a47b8e3f9f5dd3bf2b17f2833570a45cd7b7d7229613bcf"
 """Of `known_integers`. It never changes either."""
+FUSION_HASH: Final = "cc1c4a7c61deb40196e4b01c351c054d9d352beaefc32dbcf6c19c3c0a51b492"
+"""Of `known_fusion`. It is the same with and without fusion."""
 _EXTREMES: Final = (0.0, -0.0, 1e-42, -1e-20, 2.0**-40, 0.25, 39.5, -88.0, 3e38, np.inf, -np.inf)
 
 Case = tuple[Graph, list[Tensor]]
@@ -76,8 +78,8 @@ def list_cases() -> Iterator[Case]:
 
 @cache
 def _gives_known_hash(loops: Loops) -> bool:
-    hashes = [hash_cases(cases, loops) for cases in (list_cases(), known_integers.cases())]
-    return hashes == [KNOWN_HASH, INTEGERS_HASH]
+    lists = list_cases(), known_integers.cases(), known_fusion.cases()
+    return [hash_cases(cases, loops) for cases in lists] == [KNOWN_HASH, INTEGERS_HASH, FUSION_HASH]
 
 
 def _case(operator: str, x: Tensor, *constants: Tensor, **attributes: Attribute) -> Case:

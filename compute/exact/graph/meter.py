@@ -4,8 +4,8 @@ A charge must depend on the row alone: not on its group, on a layout in memory, 
 on what is cached. Then a row beyond its ceiling fails alike everywhere.
 """
 
-from collections.abc import Hashable, Iterable, Sequence
-from typing import Final
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Final, NamedTuple
 
 from compute.exact.graph.form import Cost
 from p2p_aios.errors import Invalid
@@ -32,12 +32,23 @@ class Apart(Exception):
         self.keys = keys
 
 
+class Charge(NamedTuple):
+    """What some steps add to the account of a row."""
+
+    work: int
+    held_bytes: int
+    """After the last of them. It is negative if they let go of more than they make."""
+    peak_bytes: int
+    """The most that is held beyond what was held before them."""
+
+
 class Meter:
     """The account of each row in a group. They all have the same."""
 
     def __init__(self, ceiling: Cost, rows: int = 1) -> None:
         self.ceiling, self.rows = ceiling, rows
         self.work = self.held_bytes = self.peak_bytes = 0
+        self._watched_peak_bytes = 0
 
     def spend(self, work: int) -> None:
         """Charge work. Raises Invalid(`row_too_costly`)."""
@@ -55,6 +66,26 @@ class Meter:
         if self.rows > 1 and self.held_bytes * self.rows > GROUP_BYTES_MAX:
             raise Apart(range(self.rows))
         self.peak_bytes = max(self.peak_bytes, self.held_bytes)
+        self._watched_peak_bytes = max(self._watched_peak_bytes, self.held_bytes)
+
+    def watch(self) -> Callable[[], Charge]:
+        """Give a function that says what has been charged since now. It ends any earlier watch."""
+        work, held_bytes = self.work, self.held_bytes
+        self._watched_peak_bytes = held_bytes
+        return lambda: Charge(
+            self.work - work, self.held_bytes - held_bytes, self._watched_peak_bytes - held_bytes
+        )
+
+    def repeat(self, charge: Charge) -> bool:
+        """Charge it at once. If `spend` or `hold` would raise on the way, only give False."""
+        work, peak_bytes = self.work + charge.work, self.held_bytes + charge.peak_bytes
+        if work > self.ceiling.work or peak_bytes > self.ceiling.memory_bytes:
+            return False
+        if self.rows > 1 and peak_bytes * self.rows > GROUP_BYTES_MAX:
+            return False
+        self.work, self.peak_bytes = work, max(self.peak_bytes, peak_bytes)
+        self.held_bytes += charge.held_bytes
+        return True
 
     @property
     def cost(self) -> Cost:

@@ -1,6 +1,6 @@
 """Runs a graph for many rows, in groups. A row gets what it would get alone."""
 
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -9,6 +9,7 @@ import numpy as np
 
 from compute.exact.float32.modes import check_modes
 from compute.exact.graph.form import COST_MAX, TEXT, Cost, Graph, Tensor
+from compute.exact.graph.fusion.stretches import find_stretches
 from compute.exact.graph.loading import load_graph
 from compute.exact.graph.loops import Loops
 from compute.exact.graph.meter import (
@@ -72,6 +73,9 @@ class Program:
         check_modes()
         self._steps, self._constants, self.loading_cost = load_graph(graph, loops)
         self._outputs = graph.outputs
+        self._stretches = {}
+        if loops.IS_COMPILED:
+            self._stretches = find_stretches(self._steps, self._constants, graph.outputs)
         self._group_rows = 1
         np.empty(_REUSED_BYTES, np.uint8)
 
@@ -106,7 +110,15 @@ class Program:
     def _advance(self, group: _Group) -> Outcome | Sequence[Hashable]:
         """Run a group to its end, or else give the keys by which it must be divided."""
         meter, values = group.meter, group.values
+        watches: dict[int, Callable[[], None]] = {}
         while True:
+            if finish := watches.pop(group.step, None):
+                finish()
+            if stretch := self._stretches.get(group.step):
+                if stretch.take(values, meter, may_overwrite=not group.sortings):
+                    group.step += stretch.length
+                    continue
+                watches[group.step + stretch.length] = stretch.watch(values, meter)
             before = meter.work, meter.held_bytes, meter.peak_bytes
             step = self._steps[group.step] if group.step < len(self._steps) else None
             try:

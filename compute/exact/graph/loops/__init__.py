@@ -41,20 +41,31 @@ class Loops(Protocol):
     def norm(self, x: Tensor, gain: Tensor, bias: Tensor | None, epsilon: float) -> Tensor:
         """Normalize each row of a matrix, as `Kernels.norm`."""
 
-    def pack(self, b: Tensor) -> Tensor | Packed:
+    def pack(self, b: Tensor, for_windows: bool = False) -> Tensor | Packed:
         """Lay out a right factor. That changes no result."""
 
     def matmul(self, a: Tensor, b: Tensor | Packed, bias: Tensor | None = None) -> Tensor:
-        """Calculate bias + a · b, as `Kernels.matmul`."""
+        """Calculate bias + `functions.factor`(a) · b, as `Kernels.matmul`."""
+
+    def matmul_windows(
+        self, x: Tensor, starts: Tensor, runs: Tensor, b: Tensor | Packed, bias: Tensor
+    ) -> Tensor:
+        """Calculate `matmul` for a left factor that lies scattered over a contiguous vector x.
+
+        Its row i consists of runs of one length, which begin at x[starts[i] + runs].
+        """
 
     def matmul_stacks(self, a: Tensor, b: Tensor) -> Tensor:
-        """Multiply matrices that are stacked along two first axes, which are equal in both."""
+        """Multiply `functions.factor` of matrices, which are stacked alike along two first axes."""
 
     def matmul_doubles(self, a: Tensor, b: Tensor) -> Tensor:
         """Multiply float64 matrices, stacked along one axis. Rounded terms are added in order."""
 
     def weigh_taps(self, x: Tensor, starts: Tensor, taps: Tensor, w: Tensor, b: Tensor) -> Tensor:
-        """Convolve by channels: row i is b plus a chain of FMAs of x[starts[i] + taps[t]], w[t]."""
+        """Convolve by channels: row i is b plus a chain of FMAs of x[starts[i] + taps[t]], w[t].
+
+        It takes `functions.factor` of x.
+        """
 
     def pack_octets(self, w: Tensor, zeros: Tensor) -> OctetWeights:
         """Lay out (taps, channels, columns) of int8 or uint8. zeros: (1 or channels, columns)."""

@@ -7,11 +7,9 @@ from typing import Annotated, Any, Final, TypeAlias, get_args
 
 from numba import types
 
-from compute.exact.float32.compiled import products
 from compute.exact.float32.compiled.decorators import (
     Lengths,
     Matrix,
-    Panels,
     Row,
     hash_sources,
     inlined,
@@ -25,11 +23,10 @@ from compute.exact.float32.compiled.vectors import (
     store,
     sum_lanes,
 )
-from compute.exact.float32.formulas import fma, where
+from compute.exact.float32.formulas import Values, fma, where
 from compute.exact.float32.kernels import CHAINS
 from compute.exact.graph.loops import Function, functions
 
-Stacks: TypeAlias = Annotated[Any, types.Array(types.float32, 4, "A", readonly=True)]
 Sums: TypeAlias = Annotated[Any, types.Array(types.float32, 1, "C")]
 Doubles: TypeAlias = Annotated[Any, types.Array(types.float64, 3, "C", readonly=True)]
 DoubleSums: TypeAlias = Annotated[Any, types.Array(types.float64, 3, "C")]
@@ -64,38 +61,42 @@ def clip(y: Matrix, x: Matrix, low: float, high: float) -> None:
             store(y[row], i, functions.clip(load(x[row], i), low, high))
 
 
+@inlined
+def sum_line(x: Row) -> Values:
+    chains = filled(0.0)
+    for i in range(0, len(x), CHAINS):
+        chains += load(x, i)
+    return sum_lanes(chains)
+
+
 @_kernel
 def sum_rows(sums: Sums, x: Matrix) -> None:
     for row in range(len(x)):
-        chains = filled(0.0)
-        for i in range(0, x.shape[1], CHAINS):
-            chains += load(x[row], i)
-        sums[row] = sum_lanes(chains)
+        sums[row] = sum_line(x[row])
+
+
+@inlined
+def softmax_line(y: Row, x: Row) -> None:
+    """y may be x."""
+    width = len(x)
+    largest, chains = filled(-math.inf), filled(0.0)
+    for i in range(0, width, CHAINS):
+        values = where(first_lanes(width - i), load(x, i), -math.inf)
+        largest = where(values > largest, values, largest)
+    largest = filled(largest_lane(largest))
+    for i in range(0, width, CHAINS):
+        weights = functions.softmax_weight(load(x, i), largest)
+        chains += where(first_lanes(width - i), weights, 0.0)
+        store(y, i, weights)
+    share = 1.0 / filled(sum_lanes(chains))
+    for i in range(0, width, CHAINS):
+        store(y, i, load(y, i) * share)
 
 
 @_kernel
 def softmax(y: Matrix, x: Matrix) -> None:
-    width = x.shape[1]
     for row in range(len(x)):
-        largest, chains = filled(-math.inf), filled(0.0)
-        for i in range(0, width, CHAINS):
-            values = where(first_lanes(width - i), load(x[row], i), -math.inf)
-            largest = where(values > largest, values, largest)
-        largest = filled(largest_lane(largest))
-        for i in range(0, width, CHAINS):
-            weights = functions.softmax_weight(load(x[row], i), largest)
-            chains += where(first_lanes(width - i), weights, 0.0)
-            store(y[row], i, weights)
-        share = 1.0 / filled(sum_lanes(chains))
-        for i in range(0, width, CHAINS):
-            store(y[row], i, load(y[row], i) * share)
-
-
-@_kernel
-def multiply_stacks(c: Stacks, a: Stacks, b: Stacks, zeros: Matrix, room: Panels) -> None:
-    for i in range(c.shape[0]):
-        for j in range(c.shape[1]):
-            products.multiply(c[i, j], zeros, a[i, j], b[i, j], room)
+        softmax_line(y[row], x[row])
 
 
 @_kernel
@@ -110,9 +111,20 @@ def multiply_doubles(c: DoubleSums, a: Doubles, b: Doubles) -> None:
 
 @_kernel
 def weigh_taps(y: Matrix, starts: Lengths, x: Matrix, taps: Lengths, w: Matrix, b: Row) -> None:
-    for place in range(len(y)):
+    """Four places share each weight, and their chains fill each other's waits."""
+    last = len(y) - 1
+    for first in range(0, len(y), 4):
+        places = first, min(first + 1, last), min(first + 2, last), min(first + 3, last)
+        p, q, r, s = starts[places[0]], starts[places[1]], starts[places[2]], starts[places[3]]
         for i in range(0, len(b), CHAINS):
-            chains = filled(0.0)
+            at_p = at_q = at_r = at_s = filled(0.0)
             for tap in range(len(taps)):
-                chains = fma(load(x[starts[place] + taps[tap]], i), load(w[tap], i), chains)
-            store(y[place], i, chains + load(b, i))
+                weights, distance = load(w[tap], i), taps[tap]
+                at_p = fma(functions.factor(load(x[p + distance], i)), weights, at_p)
+                at_q = fma(functions.factor(load(x[q + distance], i)), weights, at_q)
+                at_r = fma(functions.factor(load(x[r + distance], i)), weights, at_r)
+                at_s = fma(functions.factor(load(x[s + distance], i)), weights, at_s)
+            store(y[places[0]], i, at_p + load(b, i))
+            store(y[places[1]], i, at_q + load(b, i))
+            store(y[places[2]], i, at_r + load(b, i))
+            store(y[places[3]], i, at_s + load(b, i))

@@ -1,20 +1,22 @@
 """The definition of every bit of the `Loops`, in numpy."""
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import numpy as np
 
 from compute.exact.float32 import reference as kernels
 from compute.exact.float32.formulas import Values, fma
+from compute.exact.float32.kernels import Packed
 from compute.exact.graph.casting import cast
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.loops import Function, OctetWeights, functions
 
 IS_COMPILED = False
 
+_STRIP_ROWS: Final = 256
+
 clip = functions.clip
 norm = kernels.norm
-matmul = kernels.matmul
 
 
 def apply(function: Function, x: Tensor) -> Values:
@@ -30,14 +32,26 @@ def softmax(x: Tensor) -> Values:
     return weights * (1.0 / kernels.row_sums(weights))
 
 
-def pack(b: Tensor) -> Tensor:
+def pack(b: Tensor, for_windows: bool = False) -> Tensor:  # noqa: ARG001
     return b
+
+
+def matmul(a: Tensor, b: Tensor | Packed, bias: Tensor | None = None) -> Tensor:
+    return kernels.matmul(functions.factor(a), b, bias)
+
+
+def matmul_windows(
+    x: Tensor, starts: Tensor, runs: Tensor, b: Tensor | Packed, bias: Tensor
+) -> Tensor:
+    terms = (runs[:, None] + np.arange(b.shape[0] // len(runs))).ravel()
+    strips = (starts[row : row + _STRIP_ROWS] for row in range(0, len(starts), _STRIP_ROWS))
+    return np.concatenate([matmul(x[own[:, None] + terms], b, bias) for own in strips])
 
 
 def matmul_stacks(a: Tensor, b: Tensor) -> Tensor:
     c = np.empty((*a.shape[:3], b.shape[3]), np.float32)
     for place in np.ndindex(a.shape[:2]):
-        c[place] = matmul(a[place], b[place])
+        c[place] = matmul(a[place], functions.factor(b[place]))
     return c
 
 
@@ -51,7 +65,7 @@ def matmul_doubles(a: Tensor, b: Tensor) -> Tensor:
 def weigh_taps(x: Tensor, starts: Tensor, taps: Tensor, w: Tensor, b: Tensor) -> Values:
     chains = np.zeros((len(starts), x.shape[1]), np.float32)
     for tap, weights in zip(taps, w, strict=True):
-        chains = fma(x[starts + tap], weights, chains)
+        chains = fma(functions.factor(x[starts + tap]), weights, chains)
     return chains + b
 
 

@@ -9,7 +9,7 @@ from compute.exact.float32.kernels import Packed
 from compute.exact.graph import windows
 from compute.exact.graph.calls import Call
 from compute.exact.graph.factors import by_weights, pack, product_work
-from compute.exact.graph.floats import apply
+from compute.exact.graph.floats import charge_function
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.hidden import shared
 from compute.exact.graph.meter import CALL_WORK, NODE_WORK, VALUE_WORK, check
@@ -18,7 +18,7 @@ from compute.exact.graph.windows import AutoPad, Axis
 
 _STRIP_PLACES: Final = 96
 _STRIP_VALUES: Final = 1 << 17
-"""Windows are copied into a matrix for so many places at a time, or for about so many values."""
+"""A row is charged for the windows of so many places, or for about so many of their values."""
 _PACKED_VALUES_MIN: Final = 256
 _Factors: TypeAlias = Tensor | list[Tensor | Packed]
 """A matrix for each group of channels."""
@@ -47,7 +47,8 @@ def conv(
     call.make(shape, 2 * x.itemsize, VALUE_WORK if group > 1 else 0)
     call.make((places + taps,), 32)
     bias = _read_bias(b, len(w))
-    padded = windows.pad(call, apply(call, "factor", windows.channels_last(x)), axes, 0)
+    charge_function(call, "factor", x)
+    padded = windows.pad(call, windows.channels_last(x), axes, 0)
     if w.shape[1] == 1 and group == len(w):
         call.spend(places * taps * (VALUE_WORK + 4 * group))
         y = _by_channels(call, padded, axes, w, bias)
@@ -117,26 +118,29 @@ def _by_products(call: Call, padded: Tensor, axes: list[Axis], w: Tensor, bias: 
     groups, depth = padded.shape[-1] // w.shape[1], w[0].size
 
     def prepare() -> _Factors:
-        return _pack_groups(call, np.moveaxis(w, 1, -1).reshape(groups, -1, depth).mT)
+        matrices = np.moveaxis(w, 1, -1).reshape(groups, -1, depth).mT
+        return _pack_groups(call, matrices, for_windows=True)
 
-    factors, pixels = call.prepared(w.size, prepare), padded.reshape(-1, w.shape[1])
-    if groups == 1 and all(axis.taps == axis.stride == 1 for axis in axes):
-        return call.loops.matmul(pixels, factors[0], bias)
+    factors, values = call.prepared(w.size, prepare), padded.ravel()
     starts, taps = windows.number_taps(prod(padded.shape[:2]), axes)
-    y, step = np.empty((len(starts), groups, len(w) // groups), np.float32), _strip_places(depth)
-    for first in range(0, len(starts), step):
-        numbers = starts[first : first + step, None] * groups + taps * groups
-        for group, own in enumerate(bias.reshape(groups, -1)):
-            strip = pixels[group:].take(numbers, axis=0).reshape(-1, depth)
-            y[first : first + step, group] = call.loops.matmul(strip, factors[group], own)
+    starts *= padded.shape[-1]
+    taps *= padded.shape[-1]
+    if groups == 1:
+        # Without gaps between them, the taps along the last axis are one run.
+        runs = taps[:: axes[-1].taps] if axes[-1].dilation == 1 else taps
+        return call.loops.matmul_windows(values, starts, runs, factors[0], bias)
+    y = np.empty((len(starts), groups, len(w) // groups), np.float32)
+    for group, own in enumerate(bias.reshape(groups, -1)):
+        channels = values[group * w.shape[1] :]
+        y[:, group] = call.loops.matmul_windows(channels, starts, taps, factors[group], own)
     return y
 
 
-def _pack_groups(call: Call, matrices: Tensor) -> _Factors:
+def _pack_groups(call: Call, matrices: Tensor, for_windows: bool = False) -> _Factors:
     """Lay out the weights. Tiny matrices share one array, as an object for each would be larger."""
     if matrices[0].size < _PACKED_VALUES_MIN:
         return call.loops.apply("factor", np.ascontiguousarray(matrices))
-    return [pack(call, own) for own in matrices]
+    return [pack(call, own, for_windows) for own in matrices]
 
 
 def _strip_places(depth: int) -> int:
