@@ -26,6 +26,8 @@ from p2p_aios.errors import Invalid
 
 _GROUP_BYTES: Final = 1 << 24
 """The tensors of a group should stay in the processor's caches."""
+_HEAVY_GROUP_BYTES: Final = 3 << 24
+"""But each group reads all weights. So it may be as large as they are, up to this size."""
 _GROUP_ROWS_MAX: Final = 4096
 _REUSED_BYTES: Final = 31 << 20
 """Once glibc has freed such a block, it reuses the memory of smaller ones without page faults."""
@@ -77,6 +79,8 @@ class Program:
         if loops.IS_COMPILED:
             self._stretches = find_stretches(self._steps, self._constants, graph.outputs)
         self._group_rows = 1
+        weights_bytes = self.loading_cost.memory_bytes
+        self._group_bytes = max(_GROUP_BYTES, min(weights_bytes, _HEAVY_GROUP_BYTES))
         np.empty(_REUSED_BYTES, np.uint8)
 
     def run(self, feeds: Sequence[Tensor], ceiling: Cost = COST_MAX) -> Iterator[Outcome]:
@@ -93,7 +97,7 @@ class Program:
             meter.held_bytes = sum(map(row_bytes, feeds))
             meter.work = NODE_WORK + CALL_WORK * len(feeds) + 4 * meter.held_bytes
             for outcome in self._finish(_Group(np.arange(start, end), values, meter)):
-                fitting = _GROUP_BYTES // max(1, outcome.cost.memory_bytes)
+                fitting = self._group_bytes // max(1, outcome.cost.memory_bytes)
                 self._group_rows = max(1, min(fitting, _GROUP_ROWS_MAX))
                 yield outcome
             start = end

@@ -22,8 +22,9 @@ SMALL_ROWS: Final = 4096
 TIME_TARGETS: Final = {
     **dict.fromkeys(("forest_pipeline", "xgboost", "lightgbm"), 1.0),
     **dict.fromkeys(("logistic", "tfidf", "mlp", "cnn", "lstm", "mobilenet"), 4.0),
-    "resnet50": 1.5,
-    **dict.fromkeys(("dinov2", "ner", "minilm", "minilm_int8", "whisper_encoder", "wav2vec2"), 1.3),
+    "resnet50": 1.2,
+    "minilm": 1.0,
+    **dict.fromkeys(("dinov2", "ner", "minilm_int8", "whisper_encoder", "wav2vec2"), 1.3),
 }
 CHARGE_TARGET: Final = 10.0
 TARGETS: Final = {
