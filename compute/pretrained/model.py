@@ -301,7 +301,7 @@ class Pretrained:
         size, done = self.weights_bytes, 0
         check_memory(size)
         on_progress = find_listener(on_progress)
-        what = "arranging the model for later starts" if is_kept else "loading the model"
+        what = f"arranging {self.title} for later starts" if is_kept else "loading the model"
         step = sized_step(what, size)
 
         def read(name: str) -> Any:

@@ -27,9 +27,9 @@ from compute.pretrained.model import Pretrained, find_listener
 from compute.pretrained.room import check_memory
 from p2p_aios import __version__
 from p2p_aios.progress import OnStep, quietly
-from p2p_aios.system.copies.drafts import Draft, open_draft
 from p2p_aios.system.copies.folder import count_mapped_bytes, find_folder
 from p2p_aios.system.copies.mapping import MappedCopy, open_copy
+from p2p_aios.system.copies.writing import PartialCopy, open_partial
 
 SHARED_BYTES_MIN: Final = 64 << 20
 """A smaller model is arranged in a moment."""
@@ -58,10 +58,10 @@ def load_shared(
         return model.load(Decoder, arithmetic, on_progress)
     name = _name_model(model) + sha256(arrangement.encode()).hexdigest()[:16]
     if (copy := open_copy(name)) is None:
-        with open_draft(name, model.weights_bytes, on_progress) as draft:
+        with open_partial(name, model.weights_bytes, on_progress) as new:
             copy = open_copy(name)  # Another process may have had its turn before.
-            can_write = copy is None and draft is not None and draft.reserve(model.weights_bytes)
-            if draft and can_write and (own := _arrange(model, arithmetic, draft, on_progress)):
+            can_write = copy is None and new is not None and new.reserve(model.weights_bytes)
+            if new and can_write and (own := _arrange(model, arithmetic, new, on_progress)):
                 return own
         copy = copy or open_copy(name)
     if copy is None:
@@ -103,15 +103,15 @@ _IMPORTED_CODE: Final = _hash_code()
 
 
 def _arrange(
-    model: Pretrained, arithmetic: int, draft: Draft, on_progress: OnStep
+    model: Pretrained, arithmetic: int, new: PartialCopy, on_progress: OnStep
 ) -> Decoder | None:
     """Arrange the model, and write its copy. Gives the decoder only if the disk has refused."""
-    log.info("arranging %s for later starts, in %s", model.title, draft.path.parent)
+    log.info("arranging %s for later starts, in %s", model.title, new.path.parent)
     arranged: Arranged = {}
     with model.open_tensors(on_progress=on_progress, is_kept=True) as tensors:
         network = open_llama(model.architecture, tensors, arithmetic, arranged)
     log.info(step := sized_step("writing the arranged model", model.weights_bytes))
-    is_written = draft.publish(_CopyWriter().list_pieces(arranged), partial(on_progress, step))
+    is_written = new.publish(_CopyWriter().list_pieces(arranged), partial(on_progress, step))
     return None if is_written else Decoder(network)
 
 

@@ -12,10 +12,10 @@ import pytest
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.system import memory
-from p2p_aios.system.copies import drafts, folder, mapping
-from p2p_aios.system.copies.drafts import open_draft
+from p2p_aios.system.copies import folder, mapping, writing
 from p2p_aios.system.copies.folder import count_mapped_bytes
 from p2p_aios.system.copies.mapping import CHECKSUM_BYTES, CHUNK_BYTES, open_copy
+from p2p_aios.system.copies.writing import open_partial
 from tests.sources import ROOT
 
 CONTENT = Random(0).randbytes(20_000 - CHECKSUM_BYTES)
@@ -29,9 +29,9 @@ def place(tmp_path, monkeypatch):
 
 
 def write(name, *pieces):
-    with open_draft(name, 0) as draft:
+    with open_partial(name, 0) as new:
         views = [memoryview(piece) for piece in pieces or [CONTENT]]
-        return draft is not None and draft.publish(views, lambda _: None)
+        return new is not None and new.publish(views, lambda _: None)
 
 
 def names(place):
@@ -172,10 +172,10 @@ def test_only_our_own_files_are_removed_after_a_month(place):
 
 def test_others_wait_for_a_writer_but_not_for_ever_and_tidy_up_after_its_death(place, monkeypatch):
     program = (
-        "from p2p_aios.system.copies.drafts import open_draft\n"
-        "with open_draft('a', 0) as draft: print(draft.reserve(1000), flush=True); input()"
+        "from p2p_aios.system.copies.writing import open_partial\n"
+        "with open_partial('a', 0) as new: print(new.reserve(1000), flush=True); input()"
     )
-    monkeypatch.setattr(drafts, "WAIT_S_MIN", 0.05)
+    monkeypatch.setattr(writing, "WAIT_S_MIN", 0.05)
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
     with subprocess.Popen([sys.executable, "-c", program], cwd=ROOT, **pipes) as writer:
         writer.stdout.readline()

@@ -1,5 +1,6 @@
 """Which drafters a model gets, and which draft model fits it."""
 
+import logging
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -9,13 +10,15 @@ from compute.answers.drafts.forced import ForcedDrafter
 from compute.answers.drafts.lookup import LookupDrafter
 from compute.answers.drafts.model import ModelDrafter
 from compute.pretrained.api import Pretrained, check_memory, load_shared, open_pretrained
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.progress import OnStep, quietly
 
 COMPARED_TOKENS: Final = 4096
 """About so many tokens, spread over the vocabulary, are compared."""
 SAME_SHARE_MIN: Final = 0.99
 """The models of one family differ in their padding, and in a few special tokens."""
+
+log = logging.getLogger(__name__)
 
 
 def open_drafters(
@@ -30,6 +33,7 @@ def open_drafters(
         check_draft(draft, [model])
         decoder = load_shared(draft, on_progress=on_progress)  # Wrong guesses need no guard.
         drafters.append(ModelDrafter(decoder, model.architecture.vocabulary))
+        log.info("%s drafts for %s", draft.title, model.title)
     return drafters
 
 
@@ -38,7 +42,11 @@ def open_draft(name: str | Path, on_progress: OnStep = quietly) -> Pretrained:
 
     Raises Invalid(`draft_misfit`), and as `open_pretrained`.
     """
-    return open_pretrained(name, on_progress=on_progress, check=_check_writes)
+    try:
+        return open_pretrained(name, on_progress=on_progress, check=_check_writes)
+    except (Invalid, Unavailable) as fault:
+        why = f"the draft model cannot be used: {fault.message}"
+        raise type(fault)(fault.code, why, *fault.traits, **fault.details) from None
 
 
 def check_draft(draft: Pretrained, models: Sequence[Pretrained]) -> None:
@@ -66,7 +74,7 @@ def describe_misfit(draft: Pretrained, model: Pretrained) -> str:
     if same < SAME_SHARE_MIN * len(compared):
         return f"{model.title} has other tokens"
     if draft.id == model.id or draft.weights_bytes > model.weights_bytes:
-        return f"{model.title} is no larger"
+        return f"it is not smaller than {model.title}"
     return ""
 
 

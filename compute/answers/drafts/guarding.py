@@ -8,6 +8,7 @@ from typing import Final
 
 from compute.answers.drafts.drafter import Draft, Drafter, Guess, ReadingDrafter
 from compute.answers.drafts.pacing import Shares, Timings
+from p2p_aios.errors import AiosError
 
 REST_STEPS: Final = 64
 """For so many steps, a drafter that has failed is not asked."""
@@ -78,7 +79,8 @@ class GuardedDrafter:
         except Exception as error:  # noqa: BLE001
             # Boundary. Its message may repeat a text, so it is not logged.
             if not self._has_failed:
-                names = type(self._drafter).__name__, type(error).__name__
-                log.warning("%s has failed (%s); answers go on without its drafts", *names)
+                who = "the draft model" if self.reader else "a drafter"
+                why = error.code if isinstance(error, AiosError) else type(error).__name__
+                log.warning("%s has failed (%s); answers go on without its drafts", who, why)
             self._has_failed, self._rest_steps = True, REST_STEPS
             self.clear()

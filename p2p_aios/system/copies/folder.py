@@ -15,7 +15,7 @@ from p2p_aios.system.paths import find_home
 FOLDER: Final = "arranged"
 """In $AIOS_HOME."""
 COPY_SUFFIX: Final = ".weights"
-DRAFT_SUFFIX: Final = ".draft"
+PARTIAL_SUFFIX: Final = ".partial"
 FOLDER_BYTES_MAX: Final = 64 * 10**9
 FREE_BYTES_MIN: Final = 2 * 10**9
 """So much of the disk stays free, and at least as much as all copies take."""
@@ -46,22 +46,22 @@ def count_mapped_bytes(prefix: str = "") -> int:
 
 
 def tidy(folder: Path) -> None:
-    """Remove the drafts of killed processes, and the copies that nobody has opened for long."""
-    for path in _list_files(folder, DRAFT_SUFFIX):
+    """Remove the partial copies of killed processes, and those that nobody has opened for long."""
+    for path in _list_files(folder, PARTIAL_SUFFIX):
         _remove_unused(path)
     for path, status in _list_files(folder, COPY_SUFFIX).items():
         if time.time() - status.st_atime > UNUSED_S_MAX:
             _remove_unused(path)
 
 
-def make_room(draft: Path, size: int) -> bool:
-    """Remove the least recently opened copies, so that a draft may grow to this size.
+def make_room(new: Path, size: int) -> bool:
+    """Remove the least recently opened copies, so that a partial copy may grow to this size.
 
     If that cannot give enough room, nothing is removed. Raises OSError.
     """
-    files = _list_files(draft.parent, COPY_SUFFIX, DRAFT_SUFFIX)
-    room = shutil.disk_usage(draft.parent).free + sum(own.st_size for own in files.values())
-    files.pop(draft, None)
+    files = _list_files(new.parent, COPY_SUFFIX, PARTIAL_SUFFIX)
+    room = shutil.disk_usage(new.parent).free + sum(own.st_size for own in files.values())
+    files.pop(new, None)
     bound = min(FOLDER_BYTES_MAX, room // 2, room - FREE_BYTES_MIN)
     excess = size + sum(status.st_size for status in files.values()) - bound
     unused = [path for path in files if not _is_in_use(path)]

@@ -107,7 +107,7 @@ class MappedCopy:
 
     def _discard(self) -> Unavailable:
         if not self._is_damaged:
-            log.warning("the arranged weights in %s are damaged, and are not used", self._path)
+            log.warning("the arranged weights in %s are damaged, and will be made anew", self._path)
         self._is_damaged = True
         if is_named(self._handle, self._path):
             with suppress(OSError):

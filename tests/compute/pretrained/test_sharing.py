@@ -29,7 +29,7 @@ from compute.pretrained.api import is_in_memory, load_shared, open_pretrained
 from compute.sdk.pretrained import Assistant, Embedder
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system import memory
-from p2p_aios.system.copies import drafts, folder
+from p2p_aios.system.copies import folder, writing
 from p2p_aios.types.answers import ModelQuestion, Skill
 from p2p_aios.types.gateway import Answered, Done, Ping
 from p2p_aios.types.pretrained import AllowedBases
@@ -138,7 +138,7 @@ def test_without_a_copy_the_model_is_arranged_in_memory(tmp_path, monkeypatch, p
         place.parent.mkdir()
         place.touch()
     elif obstacle == "read-only":
-        monkeypatch.setattr(drafts, "open_handle", Mock(side_effect=OSError(errno.EROFS, "")))
+        monkeypatch.setattr(writing, "open_handle", Mock(side_effect=OSError(errno.EROFS, "")))
     elif obstacle == "no locks":
         monkeypatch.setattr(fcntl, "flock", Mock(side_effect=OSError(errno.ENOLCK, "")))
     elif obstacle == "updated":
@@ -146,7 +146,7 @@ def test_without_a_copy_the_model_is_arranged_in_memory(tmp_path, monkeypatch, p
     elif obstacle == "no room":
         monkeypatch.setattr(folder, "FOLDER_BYTES_MAX", 1000)
     elif obstacle == "failing write":
-        monkeypatch.setattr(drafts.Draft, "publish", lambda *_: False)
+        monkeypatch.setattr(writing.PartialCopy, "publish", lambda *_: False)
     elif obstacle == "small":
         monkeypatch.setattr(sharing, "SHARED_BYTES_MIN", model.weights_bytes + 1)
     assert logits(load_shared(model, arithmetic)) == logits(model.load(Decoder, arithmetic))

@@ -84,8 +84,8 @@ def test_a_chat_has_the_same_answer_and_digest(run, guesses, draft):
     [
         (LARGE, "foreign", "large.gguf has other tokens"),
         (LARGE, "encoder", "must be a decoder"),
-        (LARGE, LARGE, "is no larger"),
-        (SMALL, LARGE, "is no larger"),
+        (LARGE, LARGE, "not smaller than large.gguf"),
+        (SMALL, LARGE, "not smaller than small.gguf"),
     ],
 )
 def test_a_model_that_cannot_draft_is_refused(run, model, draft, words):
@@ -97,6 +97,18 @@ def test_a_model_that_cannot_draft_is_refused(run, model, draft, words):
         refused = run(*command, "--draft", draft)
         assert refused.code
         assert all(part in " ".join(refused.err.split()) for part in ("draft_misfit", words))
+
+
+@pytest.mark.parametrize("draft", ["./absent.gguf", "absent"])
+def test_an_error_says_that_the_draft_model_is_meant(run, draft):
+    refused = run("model", "chat", LARGE, "-m", "a", "--draft", draft)
+    assert "the draft model cannot be used" in " ".join(refused.err.split())
+
+
+def test_the_log_says_which_model_drafts(caplog):
+    with caplog.at_level("INFO"):
+        Assistant(LARGE, draft=SMALL)
+    assert "small.gguf drafts for large.gguf" in caplog.text
 
 
 def test_both_models_must_fit_into_the_memory(monkeypatch, guesses, caplog):

@@ -14,7 +14,7 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.progress import OnStep, quietly
 from p2p_aios.system.copies.folder import (
     COPY_SUFFIX,
-    DRAFT_SUFFIX,
+    PARTIAL_SUFFIX,
     find_folder,
     is_named,
     make_room,
@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class PartialCopy:
     """An open file, which this process has locked."""
 
     path: Path
@@ -82,32 +82,36 @@ class Draft:
 
 
 @contextmanager
-def open_draft(name: str, size: int, on_progress: OnStep = quietly) -> Iterator[Draft | None]:
+def open_partial(
+    name: str, size: int, on_progress: OnStep = quietly
+) -> Iterator[PartialCopy | None]:
     """Wait for the turn to write a copy of about this size. None if none can be written.
 
-    Another process may have written it meanwhile. A draft that is not published is removed.
+    Another process may have written it meanwhile. A partial copy that is not published is removed.
     """
     with ExitStack() as turn:
-        draft = None
+        new = None
         if (folder := find_folder()) is not None:
-            path = folder / f"{name}{DRAFT_SUFFIX}"
+            path = folder / f"{name}{PARTIAL_SUFFIX}"
             try:
                 for place in (folder.parent, folder):
                     place.mkdir(0o700, parents=True, exist_ok=True)
-                draft = _take_turn(turn, path, WAIT_S_MIN + size / WAITED_BYTES_PER_S, on_progress)
+                new = _take_turn(turn, path, WAIT_S_MIN + size / WAITED_BYTES_PER_S, on_progress)
             except (OSError, Unavailable) as error:
                 _log_failure(path, error)
-        yield draft
+        yield new
 
 
-def _take_turn(turn: ExitStack, path: Path, wait_s: float, on_progress: OnStep) -> Draft | None:
+def _take_turn(
+    turn: ExitStack, path: Path, wait_s: float, on_progress: OnStep
+) -> PartialCopy | None:
     """The name is opened anew for each try, because the file before may have become the copy."""
     end_s = time.monotonic() + wait_s
     while True:
         handle = turn.enter_context(open_handle(path, os.O_RDWR | os.O_CREAT))
         if try_lock(handle, path) and is_named(handle, path):
-            turn.callback(_remove_draft, draft := Draft(path, handle))
-            return draft
+            turn.callback(_remove_partial, new := PartialCopy(path, handle))
+            return new
         turn.close()
         if time.monotonic() >= end_s:
             return None
@@ -115,10 +119,10 @@ def _take_turn(turn: ExitStack, path: Path, wait_s: float, on_progress: OnStep) 
         time.sleep(POLL_S)
 
 
-def _remove_draft(draft: Draft) -> None:
-    if is_named(draft.handle, draft.path):
+def _remove_partial(new: PartialCopy) -> None:
+    if is_named(new.handle, new.path):
         with suppress(OSError):
-            draft.path.unlink()
+            new.path.unlink()
 
 
 def _cut_chunks(pieces: Iterable[memoryview]) -> Iterator[memoryview]:
