@@ -1,5 +1,8 @@
 """Fused steps give the bits, the errors and the charges that they give one by one."""
 
+import os
+import subprocess
+import sys
 from random import Random
 
 import numpy as np
@@ -13,10 +16,12 @@ from compute.exact.graph.fusion.plans import Plan
 from compute.exact.graph.known import FUSION_HASH, checked_loops, hash_cases
 from compute.exact.graph.loops import reference
 from compute.exact.graph.program import Program
+from tests.compute.exact.kernel_cases import on_x86
 from tests.graphs.building import fingerprint, one_node, run_together
 from tests.graphs.cases import disguised, with_edges
 from tests.graphs.chains import Chain
 from tests.graphs.expressions import Expression
+from tests.sources import ROOT
 
 SEEDS = range(150)
 
@@ -133,3 +138,11 @@ def test_gathered_products_have_the_bits_of_their_definitions(operator):
         graph = one_node(operator, w)
         compiled, defined = Program(graph, checked_loops()), Program(graph, reference)
         assert results(compiled, feeds) == results(defined, feeds), seed
+
+
+@on_x86
+def test_the_sums_of_a_gathered_product_stay_in_the_registers_of_avx2():
+    """A sum on the stack halves the speed, which a processor with more registers never shows."""
+    variables = os.environ | {"NUMBA_CPU_NAME": "haswell", "NUMBA_CPU_FEATURES": "+avx2,+fma"}
+    command = [sys.executable, "-m", "tests.graphs.inner_loops"]
+    assert not subprocess.check_output(command, env=variables, cwd=ROOT, text=True).strip()

@@ -17,7 +17,6 @@ from compute.exact.float32.compiled.decorators import (
     Panels,
     Row,
     hash_sources,
-    inlined,
     kernel,
     subroutine,
     written,
@@ -60,6 +59,8 @@ def _copy_run(
     code: Code, strip: Array, done: Value, x: Array, starts: Array, distance: Value, size: Value
 ) -> None:
     """Copy `size` values of the first windows, and write whole vectors. The last window repeats."""
+    # Inlined beside the tiles, its constants would take registers that their sums need with AVX2.
+    code.function.attributes.add("noinline")
     rows = [starts.clamp(INT64(row)) for row in range(TILE_ROWS)]
     sources = [x.at(code.add(code.load(starts.at(row)), distance)) for row in rows]
     top, vectors = strip.at(INT64(0), done), code.udiv(size, INT64(CHAINS))
@@ -78,7 +79,7 @@ def _copy_run(
         copy(vectors, rest)
 
 
-@inlined
+@subroutine
 def _gather(strip: Matrix, windows: _Windows, first: int, terms: _Terms) -> None:
     x, starts, runs, length = windows
     (run, skipped, count), done = terms, 0
