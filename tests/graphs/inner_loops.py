@@ -20,5 +20,6 @@ def list_whole_tiles():
 
 
 if __name__ == "__main__":
-    assert (tiles := list_whole_tiles())
+    tiles = list_whole_tiles()
+    assert tiles
     print(*(line for tile in tiles for line in tile.splitlines() if "(%rsp)" in line), sep="\n")
