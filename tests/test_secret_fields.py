@@ -13,6 +13,7 @@ PUBLIC = {
     ("compute/exact/transformer/sampling.py", "token"),  # a piece of a text
     ("compute/formats/onnx/tokens.py", "token"),  # the same
     ("compute/answers/drafts/drafter.py", "token"),  # the same
+    ("testnet/lab/bench/gguf/draft_peer.py", "token"),  # the same
     ("p2p_aios/ledger/datasets/checks.py", "salt"),  # encrypted for the readers of the file
     ("p2p_aios/types/cardchecks.py", "salt"),  # the same
     ("p2p_aios/types/audit.py", "salt"),  # revealed to everybody
