@@ -78,6 +78,8 @@ class RunningSite:
         if policy.batches:
             lines.append(f"runs batches: {', '.join((TABLES_ONLY, *policy.batches.bases.names))}")
             lines.append("runs anybody's training jobs with these models, on rows that they bring")
+            if draft := policy.batches.draft:
+                lines.append(f"drafts chats with {draft}, for the models whose tokens it shares")
             if mib := policy.batches.bases.brought_mib:
                 is_offered = choose_listing((), mib).brought_mib
                 lines.append(f"runs anybody's models up to {mib} MiB" if is_offered else NO_SANDBOX)

@@ -2,12 +2,15 @@
 
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from compute.batch.api import ReadingOptions, identify_batch, read_key, read_record
+from compute.contributor import site
 from compute.contributor.api import BatchConsent
 from compute.sdk.batches import BatchTerms, Confidentiality, open_batch
+from compute.sdk.buying import offers
 from compute.sdk.buying.confidential import parts
 from compute.sdk.buying.confidential.book import OrderBook
 from p2p_aios.codec.cid import format_cid
@@ -16,7 +19,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.sdk.transport import Transport
 from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.pretrained import AllowedBases
-from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.compute.pretrained.tiny import BERT, LLAMA, write_pretrained
 from tests.jobs.buying import account, alice, patch_buyer
 from tests.jobs.confidential import TABLE, Purchase, killed, terms_for
 
@@ -52,6 +55,18 @@ def test_each_task_gives_the_bytes_of_a_local_run(net, aios, worker, job, text, 
     assert (summary.paid, summary.workers) == (quote.payment, (worker.key.address,))
     assert [job.code for job in purchase.jobs] == [None] * summary.parts
     aios("verify", "job", out, "--all")
+
+
+def test_a_worker_names_its_draft_model_and_gives_the_same_bytes(net):
+    small = write_pretrained(Path("small").absolute(), LLAMA | {"num_hidden_layers": 1})
+    consent = BatchConsent(net.plan.allowed_batches, draft=str(small))
+    with (
+        patch.object(site, "ProgressEvent", wraps=site.ProgressEvent) as events,
+        net.working(batches=consent) as drafting,
+    ):
+        purchase = Purchase(net, "drafted.jsonl", ("chat", "prompts.jsonl", "decoder"))
+        purchase.finish(terms_for(drafting))
+    assert any(f"drafts chats with {small}" in call.args[1] for call in events.call_args_list)
 
 
 def test_the_quote_bounds_both_copies_and_all_fees(net, aios, worker, second):
@@ -171,6 +186,13 @@ def test_a_named_worker_that_cannot_serve_is_explained(net, worker):
     assert purchase.quote(BatchTerms(confidential=Confidentiality(both))).workers == 1
     assert purchase.has_told(why)
     assert not purchase.spent
+
+
+def test_a_refusal_names_the_size_at_which_a_whole_owner_ends(net, monkeypatch):
+    purchase = Purchase(net, "large.csv", TEXTS)
+    monkeypatch.setattr(offers, "OWNER_PARAMETERS", 1)
+    with pytest.raises(Invalid, match=r"is not registered.*OWNER/\* ends at.*--allow-batch"):
+        purchase.run(BatchTerms(confidential=Confidentiality((alice(net).address,))))
 
 
 def test_a_model_that_validators_lack_runs_only_without_disputes(net):

@@ -11,7 +11,7 @@ from compute.batch.encryption import EncryptedModel, encrypt_model
 from compute.sdk.buying.confidential.book import ConfidentialOrder, Judgement, OrderBook
 from compute.sdk.buying.confidential.secrecy import read_job_key
 from compute.sdk.buying.confidential.terms import Confidentiality
-from compute.sdk.buying.offers import require_opt_ins
+from compute.sdk.buying.offers import advise_allowing, require_opt_ins
 from compute.sdk.buying.orders import AVOIDING_S, JobOrders
 from compute.sdk.buying.pacing import require_fit
 from p2p_aios.crypto.keys import format_address
@@ -110,7 +110,9 @@ class ConfidentialPlan(JobOrders):
         if misfits and not fitting:
             require_opt_ins(offers, self._chosen.spec.brought_mib, self._chosen.title)
         if misfits:
-            self._require_enough(len(fitting), misfits)
+            unlisted = set(named).difference(listed)
+            allowing = advise_allowing(self._chosen.spec.fetched_base) if unlisted else ""
+            self._require_enough(len(fitting), misfits, allowing)
         for offer in fitting if named else ():
             if offer.condition is not WorkerCondition.READY:
                 self._tell(f"{format_address(offer.address)} is off, or has just missed a job")
@@ -184,7 +186,7 @@ class ConfidentialPlan(JobOrders):
         since_s = self._stopped_s.setdefault(offer.address, now_s)
         return not self.book.orders or now_s >= since_s + AVOIDING_S
 
-    def _require_enough(self, fitting: int, misfits: dict[Address, str]) -> None:
+    def _require_enough(self, fitting: int, misfits: dict[Address, str], ending: str = "") -> None:
         """Explain the named workers that cannot serve. Raises Invalid(`no_worker`)."""
         choices = self.choices
         if fitting >= choices.copies and not choices.workers:
@@ -199,4 +201,4 @@ class ConfidentialPlan(JobOrders):
             lack, remedy = self._NO_SECOND
         shown = reasons if choices.workers else reasons[:3]
         advice = "name others with --worker" if choices.workers else "see `aios worker list`"
-        raise Invalid("no_worker", "; ".join([lack, *shown, f"{advice}, or {remedy}"]))
+        raise Invalid("no_worker", "; ".join([lack, *shown, f"{advice}, or {remedy}{ending}"]))
