@@ -26,6 +26,8 @@ class BlockType:
     dtype: np.dtype[Any]
     integers: Callable[[Blocks], list[Integers]]
     """For a vector of blocks, what each of their `factors` multiplies: (blocks, weights)."""
+    since: int = 3
+    """The first version of the exact pass that has this type."""
 
 
 def block_type_of(tensor: npt.NDArray[Any]) -> BlockType | None:
