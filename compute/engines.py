@@ -106,7 +106,7 @@ TASKS: Final = {
         "compute.batch.tasks.chat:ChatTask",
         Skill.CHAT,
         _CHAT_HELP,
-        version=4,
+        version=5,
         options="none",
         endpoint="/v1/chat/completions",
         text_row=lambda text, _: {"messages": [{"role": "user", "content": text}]},

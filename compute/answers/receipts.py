@@ -31,10 +31,10 @@ RECEIPT_BYTES_MAX: Final = 64 << 20
 """A file may have the proofs of the model, too."""
 ARITHMETIC_RECEIPT: Final = 3
 """In JSON, the `version` of a claim with `arithmetic` whose rules are those of version 2."""
-RECEIPT_VERSION: Final = 5
+RECEIPT_VERSION: Final = 6
 """The newest. From the rules of version 3 on, it is one more than their version."""
-_RULES: Final = {2: 2, ARITHMETIC_RECEIPT: 2, 4: 3, RECEIPT_VERSION: 4}
-_CHAPTER_BY_SCHEMA: Final = {2: 1, 3: 2, 4: 3, 5: 4}
+_RULES: Final = {2: 2, ARITHMETIC_RECEIPT: 2, 4: 3, 5: 4, RECEIPT_VERSION: 5}
+_CHAPTER_BY_SCHEMA: Final = {2: 1, 3: 2, 4: 3, 5: 4, 6: 5}
 ARITHMETIC_HEADER: Final = "aios-arithmetic"
 """With it, a caller names the newest version of the exact pass that it can check."""
 ANSWERS_HEADER: Final = "aios-answers"

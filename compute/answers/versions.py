@@ -68,7 +68,11 @@ def oldest_question(
 
     Pretrained models answer since version 2, and their heads since version 3.
     """
-    if question.version >= 4 and _differs_in_4(question, input, skill):
+    differs = getattr(skill, "differs_in_5", None)
+    if question.version >= 5 and differs is not None and differs(input, output):
+        return question
+    question = replace(question, version=min(question.version, 4))
+    if question.version == 4 and _differs_in_4(question, input, skill):
         return question
     question = replace(question, version=min(question.version, 3))
     has_head = is_pretrained and question.skill in (Skill.CLASSIFY, Skill.RERANK)

@@ -10,6 +10,7 @@ from p2p_aios.ledger.agents.chapter import (
     AGENT_CHAPTER_2,
     AGENT_CHAPTER_3,
     AGENT_CHAPTER_4,
+    AGENT_CHAPTER_5,
 )
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2, COMPUTE_3, COMPUTE_4, COMPUTE_5
 from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER, CONTRACT_CHAPTER_2
@@ -58,6 +59,7 @@ CHAPTERS: Final = (
     AGENT_CHAPTER_2,
     AGENT_CHAPTER_3,
     AGENT_CHAPTER_4,
+    AGENT_CHAPTER_5,
     STUDY_CHAPTER,
     STUDY_CHAPTER_2,
     MEMBERSHIP,

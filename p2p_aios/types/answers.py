@@ -20,9 +20,9 @@ from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBas
 from p2p_aios.types.workload import BYTE_WORK, TRANSFORMER_SPEED, evaluation_work, update_bytes_max
 from p2p_aios.units import Address, Amount, Cid, Hash, Height, Signature
 
-ANSWER_VERSION: Final = 4
+ANSWER_VERSION: Final = 5
 """Of all that leads from an input to its output: `compute.answers`. The exact pass has its own."""
-_VERSIONS: Final = Range(1, ANSWER_VERSION, since=((3, 4), (4, 5)))
+_VERSIONS: Final = Range(1, ANSWER_VERSION, since=((3, 4), (4, 5), (5, 6)))
 INPUT_BYTES_MAX: Final = 32 << 10
 LONG_INPUT_BYTES_MAX: Final = 60 << 10
 """From version 2 on. With its claim, an input must fit the transaction that disputes it."""

@@ -114,7 +114,7 @@ def test_odd_values_and_unchecked_fields_are_named(served, receipt, run):
         (lambda own: own | {"signature": "00"}, "receipt_malformed"),
         (lambda own: own | {"input": {"age": 10**400}}, "receipt_malformed"),
         (lambda own: own | {"claim": own["claim"] | {"version": 3}}, "receipt_malformed"),
-        (lambda own: own | {"claim": own["claim"] | {"version": 6}}, "receipt_too_new"),
+        (lambda own: own | {"claim": own["claim"] | {"version": 7}}, "receipt_too_new"),
     ],
 )
 def test_unfit_receipts(receipt, run, change, code):

@@ -126,7 +126,7 @@ def test_no_founder_counts_twice(entry, same):
         ({"network": "clinic"}, "network 'clinics'", "network 'clinic'"),
         ({"balance": AIOS}, "balance 5000 AIOS", "balance 1 AIOS"),
         ({"params": PRESETS["mainnet"]}, "preset fast", "preset mainnet"),
-        ({"chapters": CHARTER.chapters[1:]}, "chapter agents 4", "chapter agents none"),
+        ({"chapters": CHARTER.chapters[1:]}, "chapter agents 5", "chapter agents none"),
     ],
 )
 def test_a_disagreement_names_who_wants_what(changes, ours, theirs):

@@ -1,14 +1,15 @@
 """Answers the chats of a batch file of OpenAI, and writes its `BatchRequestOutput`.
 
 A row has the arguments of the skill, and a `seed` or else 0. Its result is the output of the skill,
-as canonical JSON. The versions are those of answers: 3 brings schemas and tools, and 4 their wider
-grammars.
+as canonical JSON. The versions are those of answers: 3 brings schemas and tools, 4 their wider
+grammars, and 5 thoughts and more samplers.
 """
 
 import json
 import logging
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from hashlib import sha256
@@ -89,7 +90,7 @@ class ChatRow:
 
 
 class ChatTask(RowTask):
-    older_versions = (2, 3)
+    older_versions = (2, 3, 4)
     older_difference = "which follows schemas and tools less fully"
     suffixes = (".jsonl",)
     _draft: str | None = None
@@ -118,14 +119,23 @@ class ChatTask(RowTask):
         return count <= PART_CHATS_MAX and super().takes_rows(count)
 
     def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
-        reader = RequestReader.FIRST
-        for needs, _ in read_requests(path, _find_needs, options.table, []):
-            has_grammar, is_unusual = (False, False) if isinstance(needs, Invalid) else needs
-            if has_grammar:
-                return replace(self, version=4, request_reader=RequestReader.SECOND)
-            if is_unusual:
-                reader = RequestReader.SECOND
-        return replace(self, version=3, request_reader=reader)
+        version, reader = _TOOLS_SINCE, RequestReader.FIRST
+        _ = self.skill  # Its fault is not that of a row.
+        for needs, _ in read_requests(path, self._find_needs, options.table, []):
+            if not isinstance(needs, Invalid):
+                version, reader = max(version, needs[0]), max(reader, needs[1])
+        return replace(self, version=version, request_reader=reader)
+
+    def _find_needs(self, request: Json) -> tuple[int, RequestReader]:
+        """Find the oldest version and reader that give this request its answer."""
+        body = read_body(request, URL)
+        usual, form = with_usual_messages(body), body.get("response_format")
+        with suppress(Invalid):
+            if self.skill.differs_in_5(chat_arguments(usual, 5)):
+                return 5, RequestReader.SECOND
+        if body.get("tools") or (form and form != {"type": "text"}):
+            return 4, RequestReader.SECOND
+        return _TOOLS_SINCE, RequestReader.FIRST if usual == body else RequestReader.SECOND
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         return gather_rows(self._read_lines(path, options, notes))
@@ -367,14 +377,6 @@ def _pair_rows(blocks: AnsweredBlocks) -> Iterator[tuple[InputRow, RowResult]]:
         own = iter(results)
         yield from ((row, RowResult() if row.error else next(own)) for row in block.rows(first))
         first += len(block)
-
-
-def _find_needs(request: Json) -> tuple[bool, bool]:
-    """Whether it has a schema or tools, and a message that the first reader misreads."""
-    body = read_body(request, URL)
-    form = body.get("response_format")
-    has_grammar = bool(body.get("tools") or (form and form != {"type": "text"}))
-    return has_grammar, has_grammar or with_usual_messages(body) != body
 
 
 def _read_body(skill: ChatSkill, body: Json, version: int) -> ChatRow:

@@ -64,8 +64,8 @@ class HubCall:
         self.payment.takes_gguf = request.headers.get(ARITHMETIC_HEADER) not in ("1", "2")
         # A caller that checks receipts as 0.13.1 does names only the exact pass.
         implied = None if self.payment.takes_gguf else "3"
-        if request.headers.get(ANSWERS_HEADER, implied) == "3":
-            self.payment.answers = 3
+        if (answers := request.headers.get(ANSWERS_HEADER, implied)) in ("3", "4"):
+            self.payment.answers = int(answers)
         request.scope["aios.payment"] = self.payment
         self.id, self.caller = secrets.token_hex(16), HubCaller()
         self.body_bytes_max = BODY_BYTES_MAX

@@ -133,3 +133,5 @@ AGENT_CHAPTER_3: Final = replace(AGENT_CHAPTER_2, version=3, schema=4)
 AGENT_CHAPTER_4: Final = replace(AGENT_CHAPTER_3, version=4, schema=5)
 """Those of version 4, too, which has wider grammars and follows more settings of tokenizers.
 An agent can bring its own model."""
+AGENT_CHAPTER_5: Final = replace(AGENT_CHAPTER_4, version=5, schema=6)
+"""Those of version 5, too, which has thoughts and more samplers."""
