@@ -38,7 +38,7 @@ class RoundedBlock:
     """The addresses of the rounded inputs that meet one block, for all rows of a tile.
 
     First come the codes, piece by piece and within that row by row. Then each row has its unit, and
-    the sum of each of its pieces.
+    the sum of each of its runs.
     """
 
     kind: BlockType
@@ -51,6 +51,11 @@ class RoundedBlock:
     @property
     def pieces(self) -> int:
         return self.kind.weights // PIECE_WEIGHTS
+
+    @property
+    def runs(self) -> int:
+        """The number of runs of weights that share a `Decoding.shift`."""
+        return self.pieces * self.decoding.runs
 
     @property
     def decoding(self) -> Decoding:
@@ -68,8 +73,8 @@ class RoundedBlock:
     def unit(self, row: Int) -> Int:
         return self.codes(self.pieces, row.like(0)) + row * self._tail_bytes
 
-    def sum(self, piece: int, row: Int) -> Int:
-        return self.unit(row) + (4 + 2 * piece)
+    def sum(self, run: int, row: Int) -> Int:
+        return self.unit(row) + (4 + 2 * run)
 
     @property
     def _piece_bytes(self) -> int:
@@ -79,7 +84,7 @@ class RoundedBlock:
 
     @property
     def _tail_bytes(self) -> int:
-        return 4 + 2 * max(2, self.pieces) if self.decoding.shift else 4
+        return 4 + 2 * max(2, self.runs) if self.decoding.shift else 4
 
 
 def write_rounding(kind: BlockType, tiles: TileKind, code: Code, target: Value, x: Array) -> None:
@@ -113,17 +118,24 @@ def _store_piece(block: RoundedBlock, piece: int, row: Int, bits: Value) -> None
     shorts = code.trunc(bits, ir.VectorType(INT16, PIECE_WEIGHTS))
     block.codes(piece, row).store(code.trunc(shorts, ir.VectorType(INT8, PIECE_WEIGHTS)))
     if decoding.shift:
-        block.sum(piece, row).store(call(code, "vector.reduce.add.v32i16", INT16, shorts))
+        length = PIECE_WEIGHTS // decoding.runs
+        for run in range(decoding.runs):
+            total = _add_lanes(code, shorts, range(run * length, (run + 1) * length))
+            block.sum(piece * decoding.runs + run, row).store(total)
     for number, chain in enumerate(decoding.chains):
         if chain.zero:
             find = _find_word_offset if block.tiles.sums == "quads" else _find_short_offsets
             block.offset(piece, row, number).store(find(code, chain, shorts))
 
 
+def _add_lanes(code: Code, shorts: Value, lanes: range) -> Value:
+    chosen = shuffle(code, shorts, shorts, lanes)
+    return call(code, f"vector.reduce.add.v{len(lanes)}i16", INT16, chosen)
+
+
 def _find_word_offset(code: Code, chain: Chain, shorts: Value) -> Value:
     """-zero × the sum of the inputs of all quads."""
-    own = shuffle(code, shorts, shorts, range(4 * chain.quads.start, 4 * chain.quads.stop))
-    total = call(code, f"vector.reduce.add.v{own.type.count}i16", INT16, own)
+    total = _add_lanes(code, shorts, range(4 * chain.quads.start, 4 * chain.quads.stop))
     return code.mul(code.sext(total, INT32), INT32(-chain.zero))
 
 

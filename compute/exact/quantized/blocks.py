@@ -17,6 +17,9 @@ from compute.exact.quantize import Float32s
 Blocks = npt.NDArray[Any]
 Integers = npt.NDArray[Any]
 
+IQ4_LEVELS: Final = (-127, -104, -83, -65, -49, -35, -22, -10, 1, 13, 25, 38, 53, 69, 89, 113)
+"""The integers for which the indices of IQ4_NL and IQ4_XS stand. They are denser around zero."""
+
 
 @dataclass(frozen=True, slots=True)
 class BlockType:
@@ -24,6 +27,7 @@ class BlockType:
     weights: int
     """In one block."""
     dtype: np.dtype[Any]
+    """No two types have the same, because a tensor is recognized by it."""
     integers: Callable[[Blocks], list[Integers]]
     """For a vector of blocks, what each of their `factors` multiplies: (blocks, weights)."""
     since: int = 3
@@ -59,6 +63,11 @@ def _q4_0(blocks: Blocks) -> list[Integers]:
     return [_fields(blocks["low"], 4, run=16) - 8]
 
 
+def _q4_1(blocks: Blocks) -> list[Integers]:
+    codes = _fields(blocks["low"], 4, run=16)
+    return [codes, np.ones_like(codes)]
+
+
 def _q5_0(blocks: Blocks) -> list[Integers]:
     codes, _ = _q5_1(blocks)
     return [codes - 16]
@@ -73,6 +82,19 @@ def _q8_0(blocks: Blocks) -> list[Integers]:
     return [blocks["codes"].astype(np.int32)]
 
 
+def _q2_k(blocks: Blocks) -> list[Integers]:
+    """Each 16 weights have a byte with their scale and their minimum."""
+    scales, minima = np.hsplit(_fields(blocks["scales"], 4, run=16), 2)
+    codes = _fields(blocks["low"], 2, run=32)
+    return [scales.repeat(16, axis=1) * codes, -minima.repeat(16, axis=1)]
+
+
+def _q3_k(blocks: Blocks) -> list[Integers]:
+    codes = _fields(blocks["low"], 2, run=32) + 4 * _fields(blocks["high"], 1, run=32)
+    scales = _fields(blocks["low_scales"], 4, run=8) + 16 * _fields(blocks["high_scales"], 2, run=4)
+    return [(scales - 32).repeat(16, axis=1) * (codes - 4)]
+
+
 def _q4_k(blocks: Blocks) -> list[Integers]:
     return _scale_and_shift(blocks, _fields(blocks["low"], 4, run=32))
 
@@ -85,6 +107,16 @@ def _q5_k(blocks: Blocks) -> list[Integers]:
 def _q6_k(blocks: Blocks) -> list[Integers]:
     codes = _fields(blocks["low"], 4, run=64) + 16 * _fields(blocks["high"], 2, run=32)
     return [blocks["scales"].repeat(16, axis=1) * (codes - 32)]
+
+
+def _iq4_nl(blocks: Blocks) -> list[Integers]:
+    return [np.array(IQ4_LEVELS, np.int32)[_fields(blocks["indices"], 4, run=16)]]
+
+
+def _iq4_xs(blocks: Blocks) -> list[Integers]:
+    [levels] = _iq4_nl(blocks)
+    scales = _fields(blocks["low_scales"], 4, run=1) + 16 * _fields(blocks["high_scales"], 2, run=1)
+    return [(scales - 32).repeat(32, axis=1) * levels]
 
 
 def _scale_and_shift(blocks: Blocks, codes: Integers) -> list[Integers]:
@@ -109,5 +141,22 @@ _TYPES: Final = (
     BlockType("Q4_K", 256, _layout(factors=_TWO, scales="12u1", low="128u1"), _q4_k),
     BlockType("Q5_K", 256, _layout(factors=_TWO, scales="12u1", high="32u1", low="128u1"), _q5_k),
     BlockType("Q6_K", 256, _layout(low="128u1", high="64u1", scales="16i1", factors=_ONE), _q6_k),
+    BlockType("Q4_1", 32, _layout(factors=_TWO, low="16u1"), _q4_1, since=5),
+    BlockType("Q2_K", 256, _layout(scales="16u1", low="64u1", factors=_TWO), _q2_k, since=5),
+    BlockType(
+        "Q3_K",
+        256,
+        _layout(high="32u1", low="64u1", low_scales="8u1", high_scales="4u1", factors=_ONE),
+        _q3_k,
+        since=5,
+    ),
+    BlockType("IQ4_NL", 32, _layout(factors=_ONE, indices="16u1"), _iq4_nl, since=5),
+    BlockType(
+        "IQ4_XS",
+        256,
+        _layout(factors=_ONE, high_scales="2u1", low_scales="4u1", indices="128u1"),
+        _iq4_xs,
+        since=5,
+    ),
 )
 BLOCK_TYPES: Final = {kind.name: kind for kind in _TYPES}

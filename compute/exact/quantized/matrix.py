@@ -24,7 +24,7 @@ class QuantizedMatrix:
     words: npt.NDArray[np.uint32]
     """All but the factors, stream after stream. Word n of a block is in stream n mod streams."""
     factors: npt.NDArray[np.float16]
-    """(panels, blocks of a row, 1 or 2, lanes)."""
+    """(panels, blocks of a row, 1 or 2, lanes). Two bytes that fill no word follow the factor."""
     shape: tuple[int, int]
     """(inputs, outputs), as of a right factor."""
 
@@ -42,8 +42,8 @@ class QuantizedMatrix:
         (outputs, blocks), lanes = matrix.shape, layout.tiles.lanes
         if lacking := -outputs % lanes:
             matrix = np.concatenate([matrix, np.zeros((lacking, blocks), kind.dtype)])
-        words = _by_panel(_words_of(kind, np.ascontiguousarray(matrix)), lanes)
-        factors = _by_panel(matrix["factors"], lanes)
+        parts = _split_blocks(kind, np.ascontiguousarray(matrix))
+        words, factors = (_by_panel(part, lanes) for part in parts)
         room = allocate((words.size,), np.uint32), allocate(factors.shape, np.float16)
         packed = cls(kind, layout, *room, (blocks * kind.weights, outputs))
         packed.factors[:] = factors
@@ -59,10 +59,10 @@ class QuantizedMatrix:
         """Restore the file's blocks of these outputs."""
         panel, lane = np.divmod(outputs, self.layout.tiles.lanes)
         matrix = np.empty((len(outputs), self.factors.shape[1]), self.kind.dtype)
-        words = _words_of(self.kind, matrix)
+        words, factors = _split_blocks(self.kind, matrix)
         for number, stream in enumerate(self._streams()):
             words[:, :, number :: self.layout.streams] = stream[panel, :, :, lane]
-        matrix["factors"] = self.factors[panel, :, :, lane]
+        factors[:] = self.factors[panel, :, :, lane]
         return matrix
 
     def columns(self, numbers: Int64s) -> Float32s:
@@ -83,11 +83,21 @@ def count_words(kind: BlockType, streams: int) -> list[int]:
     return [len(range(stream, words, streams)) for stream in range(streams)]
 
 
-def _words_of(kind: BlockType, matrix: Blocks) -> npt.NDArray[np.uint32]:
-    """A view. The factors are the first or the last field of a block."""
-    start = kind.dtype[0].itemsize if kind.dtype[0] == kind.dtype["factors"] else 0
-    raw = matrix[:, :, np.newaxis].view(np.uint8)
-    return raw[:, :, start : start + 4 * sum(count_words(kind, 1))].view(np.uint32)
+def count_factor_bytes(kind: BlockType) -> int:
+    """Count the bytes that a block has in `QuantizedMatrix.factors`."""
+    return kind.dtype.itemsize - 4 * sum(count_words(kind, 1))
+
+
+def _split_blocks(
+    kind: BlockType, matrix: Blocks
+) -> tuple[npt.NDArray[np.uint32], npt.NDArray[np.float16]]:
+    """Views of the words and the factors. Those are the first or the last field of a block."""
+    raw, size = matrix[:, :, np.newaxis].view(np.uint8), count_factor_bytes(kind)
+    if kind.dtype[0] == kind.dtype["factors"]:
+        factors, words = np.dsplit(raw, [size])
+    else:
+        words, factors = np.dsplit(raw, [-size])
+    return words.view(np.uint32), factors.view(np.float16)
 
 
 def _by_panel(values: npt.NDArray[Any], lanes: int) -> npt.NDArray[Any]:

@@ -30,9 +30,9 @@ from compute.exact.float32.compiled.integers import INT8
 from compute.exact.float32.kernels import CACHE_LINE_BYTES
 from compute.exact.quantized.activations import RoundedBlock
 from compute.exact.quantized.blocks import BlockType
-from compute.exact.quantized.codes import ChainWeights
+from compute.exact.quantized.codes import SPARE_BYTES, ChainWeights
 from compute.exact.quantized.layouts import TileKind
-from compute.exact.quantized.matrix import count_words
+from compute.exact.quantized.matrix import count_factor_bytes, count_words
 from compute.exact.quantized.words import (
     Int,
     add_byte_quads,
@@ -127,13 +127,15 @@ class _PanelBlock:
             for start, size in zip(self._streams, sizes, strict=True)
             if line < size
         ]
-        factor_bytes = matrix.kind.dtype["factors"].itemsize * matrix.lanes
-        self._factors = matrix.factors + place * factor_bytes
+        self._factors = matrix.factors + place * (count_factor_bytes(matrix.kind) * matrix.lanes)
 
     def word(self, number: int) -> Int:
+        words = ir.VectorType(INT32, self._lanes)
+        if number == SPARE_BYTES:
+            shorts = (self._factors + 2 * self._lanes).load(ir.VectorType(INT16, self._lanes))
+            return Int(self._code, self._code.zext(shorts.value, words))
         place, stream = divmod(number, len(self._streams))
-        address = self._streams[stream] + 4 * self._lanes * place
-        return address.load(ir.VectorType(INT32, self._lanes))
+        return (self._streams[stream] + 4 * self._lanes * place).load(words)
 
     def factor(self, number: int) -> Value:
         place = self._factors + 2 * self._lanes * number
@@ -173,11 +175,11 @@ def _add_block(
             else:
                 add_term(row, total, factor)
     if decoding.shift:
-        shifts = [decoding.shift(weights.word, piece) for piece in range(pieces)]
-        pairs = {piece: _pair(*shifts[piece : piece + 2]) for piece in range(0, pieces, 2)}
+        shifts = [decoding.shift(weights.word, run) for run in range(inputs.runs)]
+        pairs = {run: _pair(*shifts[run : run + 2]) for run in range(0, inputs.runs, 2)}
         factor = weights.factor(1)
         with inputs.rows.times() as row:
-            sums_of_pairs = [inputs.sum(piece, row).load_to_all(lanes) for piece in pairs]
+            sums_of_pairs = [inputs.sum(run, row).load_to_all(lanes) for run in pairs]
             add_term(row, _add_all(map(multiply_shorts, pairs.values(), sums_of_pairs)), factor)
 
 

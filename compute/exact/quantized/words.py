@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from llvmlite import ir
 
@@ -20,6 +20,14 @@ from compute.exact.float32.compiled.instructions import (
     shuffle,
 )
 from compute.exact.float32.compiled.integers import INT8
+
+_BYTE_SHUFFLES: Final = (
+    (integers.HAS_AVX512, 64, "x86.avx512.pshuf.b.512"),
+    (integers.HAS_AVX2, 32, "x86.avx2.pshuf.b"),
+    ("+ssse3" in FEATURES, 16, "x86.ssse3.pshuf.b.128"),
+    ("+neon" in FEATURES, 16, "aarch64.neon.tbl1.v16i8"),
+)
+"""Whether this processor has the instruction, the bytes that it looks up, and its name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,6 +118,34 @@ def multiply_bytes(a: Int, b: Int) -> Int:
     a, b = a.split(INT16), b.split(INT16)
     pairs = ((a << 8 >> 8) * (b << 8 >> 8) + (a >> 8) * (b >> 8)).split(INT32)
     return (pairs << 16 >> 16) + (pairs >> 16)
+
+
+def look_up_bytes(table: bytes, indices: Int) -> Int:
+    """Replace each byte, which must be below 16, by this one of the table's 16."""
+    code, octets = indices.code, indices.split(INT8).value
+    for is_present, size, name in _BYTE_SHUFFLES:
+        if is_present and size <= octets.type.count:
+            return Int(code, _shuffle_table(code, name, size, table, octets)).split(INT32)
+    # Each bit of an index halves the candidates.
+    candidates = [octets.type(entry) for entry in table]
+    for bit in (1, 2, 4, 8):
+        is_set = code.icmp_unsigned("!=", code.and_(octets, octets.type(bit)), octets.type(0))
+        pairs = zip(candidates[::2], candidates[1::2], strict=True)
+        candidates = [code.select(is_set, odd, even) for even, odd in pairs]
+    return Int(code, candidates[0]).split(INT32)
+
+
+def _shuffle_table(code: Code, name: str, size: int, table: bytes, indices: Value) -> Value:
+    """Apply an instruction for so many bytes, which has a copy of the table for each 16."""
+    count = indices.type.count
+    if count == size:
+        copies = indices.type([INT8(entry) for entry in table * (size // len(table))])
+        return call(code, name, indices.type, copies, indices)
+    low, high = (
+        _shuffle_table(code, name, size, table, shuffle(code, indices, indices, lanes))
+        for lanes in (range(count // 2), range(count // 2, count))
+    )
+    return shuffle(code, low, high, range(count))
 
 
 def _multiply_with_sdot(code: Code, a: Value, b: Value) -> Int:

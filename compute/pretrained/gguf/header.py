@@ -5,7 +5,7 @@ the rest of the file, and with a limit, before anything of that size is read or 
 """
 
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -40,6 +40,8 @@ _ITEMS: Final = {
     **{name: (kind.dtype, kind.weights) for name, kind in BLOCK_TYPES.items()},
     **{name: (dtype, 1) for name, dtype in FLOAT_TYPES.items()},
 }
+_UNKNOWN_ITEM: Final = np.dtype([]), 1
+"""It has no bytes."""
 _STRING: Final = 8
 _ARRAY: Final = 9
 _NUMBERS: Final = {**dict(enumerate("BbHhIif?")), 10: "Q", 11: "q", 12: "d"}
@@ -58,6 +60,8 @@ class GgufHeader:
     tensors: dict[str, StoredTensor]
     size: int
     """Of the header itself, in bytes."""
+    unknown_types: frozenset[str] = frozenset()
+    """If there are any, the tensors have only their shapes, and `check_types` refuses the file."""
 
 
 def read_header(path: Path, bytes_max: int = HEADER_BYTES_MAX) -> GgufHeader:
@@ -92,8 +96,23 @@ def parse_header(
         or ALIGNMENT_MAX % alignment
     ):
         raise cursor.fault(f"needs a power of 2 up to {ALIGNMENT_MAX} as its general.alignment")
-    placed = _place_tensors(cursor, _read_tensors(cursor, tensors), alignment)
-    return GgufHeader(metadata, placed, cursor.at)
+    listed, unknown_types = _read_tensors(cursor, tensors)
+    if unknown_types:
+        return GgufHeader(metadata, listed, cursor.at, frozenset(unknown_types))
+    return GgufHeader(metadata, _place_tensors(cursor, listed, alignment), cursor.at)
+
+
+def check_types(headers: Iterable[GgufHeader]) -> None:
+    """Refuse a model for the types of its tensors. Raises Invalid(`pretrained_unsupported`).
+
+    It advises another quantization, so it comes after all checks that one would fail too.
+    """
+    unknown_types = {name for header in headers for name in header.unknown_types}
+    if named := ", ".join(sorted(unknown_types)[: len(TYPE_NAMES)]):
+        raise unsupported(
+            f"it has tensors of the type {named}; AIOS runs its architecture, but only in "
+            f"{', '.join(sorted(_ITEMS))}. Choose another file of it, such as Q4_K_M or Q8_0"
+        )
 
 
 def shown(value: object) -> str:
@@ -191,8 +210,8 @@ def _read_value(cursor: _Cursor, key: str) -> Any:
     return np.frombuffer(cursor.take(cursor.number("Q") * dtype.itemsize), dtype)
 
 
-def _read_tensors(cursor: _Cursor, count: int) -> dict[str, StoredTensor]:
-    """Read the table of tensors, whose offsets count from the first of them."""
+def _read_tensors(cursor: _Cursor, count: int) -> tuple[dict[str, StoredTensor], set[str]]:
+    """Read the table of tensors, whose offsets count from the first of them, and unknown types."""
     tensors: dict[str, StoredTensor] = {}
     unknown = set()
     for _ in range(count):
@@ -204,16 +223,10 @@ def _read_tensors(cursor: _Cursor, count: int) -> dict[str, StoredTensor]:
         kind = TYPE_NAMES[number] if number < len(TYPE_NAMES) else f"number {number}"
         if kind not in _ITEMS:
             unknown.add(kind)
-            continue
-        tensors[name] = StoredTensor(cursor.path, offset, shape, *_ITEMS[kind])
+        tensors[name] = StoredTensor(cursor.path, offset, shape, *_ITEMS.get(kind, _UNKNOWN_ITEM))
         if not shape or 0 in shape or shape[-1] % tensors[name].block:
             raise cursor.fault(f"gives {shown(name)} the shape {list(shape)}, unfit for {kind}")
-    if named := ", ".join(sorted(unknown)[: len(TYPE_NAMES)]):
-        raise unsupported(
-            f"it has tensors of the type {named}; AIOS runs {', '.join(_ITEMS)}. "
-            "Choose a file such as Q4_K_M or Q8_0"
-        )
-    return tensors
+    return tensors, unknown
 
 
 def _place_tensors(

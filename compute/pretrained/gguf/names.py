@@ -15,6 +15,8 @@ TYPED_NAME: Final = re.compile(rf"({HUB_PART}/{HUB_PART}):({GGUF_TYPE})(@.+|)", 
 NAMES_SHOWN: Final = 40
 _SPLIT: Final = re.compile(r"(.+)-(\d{5})-of-(\d{5})\.gguf", re.ASCII)
 _TYPE: Final = re.compile(r"(?:^|[-./])(\w{1,32})(?:-\d{5}-of-\d{5})?\.gguf$", re.ASCII)
+_WHOLE_TYPE: Final = re.compile(r"(UD-)?[A-Z]+\d", re.ASCII | re.IGNORECASE)
+"""So begin Q4_K_M and BF16, but not their ends, such as K_M."""
 _NO_MODEL: Final = re.compile(r"(imatrix|mmproj|mtp-|dflash-|eagle3-|dspark-)[^/]*$")
 """Statistics, encoders of images and draft models lie beside a model, with the same types."""
 
@@ -40,9 +42,18 @@ def first_files(files: Iterable[str]) -> list[str]:
 
 
 def choose_file(files: Iterable[str], kind: str) -> str | None:
-    """Choose as llama.cpp's `find_best_model`: the first that has the type as a whole word."""
-    word = re.compile(rf"(^|[-./]){re.escape(kind)}[.-]", re.IGNORECASE)
-    return next(filter(word.search, first_files(files)), None)
+    """Choose as llama.cpp's `find_best_model`: the first that has the type as a whole word.
+
+    If there is none, the type may follow an underscore, as it could in earlier versions of that.
+    """
+    models, starts = first_files(files), ["(^|[-./])"]
+    if _WHOLE_TYPE.match(kind):
+        starts.append("_")
+    for start in starts:
+        word = re.compile(rf"{start}{re.escape(kind)}[.-]", re.IGNORECASE)
+        if chosen := next(filter(word.search, models), None):
+            return chosen
+    return None
 
 
 def describe_types(files: Iterable[str]) -> str:

@@ -15,7 +15,13 @@ from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.layers import Tensors
 from compute.pretrained.config import malformed
 from compute.pretrained.gguf.architecture import match_tensors, read_architecture
-from compute.pretrained.gguf.header import HEADER_BYTES_MAX, GgufHeader, parse_header, read_header
+from compute.pretrained.gguf.header import (
+    HEADER_BYTES_MAX,
+    GgufHeader,
+    check_types,
+    parse_header,
+    read_header,
+)
 from compute.pretrained.gguf.names import TYPED_NAME, choose_file, describe_types, split_names
 from compute.pretrained.gguf.tokenizer import read_coder
 from compute.pretrained.hashes import FileHasher, unchanged
@@ -167,6 +173,7 @@ def _read_outline(
     check_parameters(sizes.parameters, parameters_max)
     check_memory(sum(tensor.size for tensor in tensors.values()))
     coder = read_coder(metadata, sizes.vocabulary, sizes.context)
+    check_types(headers.values())
     hashes = dict.fromkeys(headers, "")
     return Pretrained(folder, None, sizes, hashes, coder, tensors=(*stored.tensors,), format=stored)
 

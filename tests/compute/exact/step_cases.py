@@ -28,6 +28,8 @@ def draw_blocks(kind, draw, outputs, blocks):
     matrix = raw.view(kind.dtype)
     if kind.name == "Q6_K":
         matrix["scales"][1:3] = -128
+    if "high_scales" in kind.dtype.names:  # Zeros stand for -32, the largest in size.
+        matrix["low_scales"][1:3] = matrix["high_scales"][1:3] = 0
     halves = draw.random.integers(0, 1 << 16, matrix["factors"].shape, np.uint16)
     matrix["factors"] = (halves & 0xFBFF).view(np.float16)
     return matrix

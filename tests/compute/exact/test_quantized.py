@@ -6,7 +6,7 @@ import pytest
 
 from compute.exact.compiling import using_threads
 from compute.exact.quantized import reference
-from compute.exact.quantized.blocks import BLOCK_TYPES, dequantize
+from compute.exact.quantized.blocks import BLOCK_TYPES, block_type_of, dequantize
 from compute.exact.quantized.layouts import AVX2, AVX512, TILE_KINDS, Layout
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.steps.tuning import STREAMS
@@ -26,6 +26,7 @@ def test_weights_are_those_of_the_gguf_package(kind):
     blocks = draw_blocks(kind, Draw(0), 41, 3)
     expected = gguf.quants.dequantize(blocks.view(np.uint8), gguf.GGMLQuantizationType[kind.name])
     assert np.array_equal(dequantize(kind, blocks), expected)
+    assert block_type_of(blocks) is kind
 
 
 @pytest.mark.parametrize("streams", STREAMS)

@@ -19,6 +19,7 @@ import pytest
 from compute.exact import compiling
 from compute.exact.float32 import cached, compiled, reference
 from compute.exact.float32.kernels import FLOAT_TYPES
+from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.steps import program, team
 from compute.exact.transformer import known_steps
 from compute.exact.transformer.architecture import Architecture, Rope
@@ -141,9 +142,12 @@ def test_numpy_and_steps_give_the_known_hashes(arithmetic, name):
         assert found == DECODER_HASHES[arithmetic][name]
 
 
-def test_the_known_hashes_never_change():
-    listed = json.dumps(DECODER_HASHES, sort_keys=True).encode()
-    assert hashlib.sha256(listed).hexdigest()[:16] == "974f39e2fa7a1ad7"
+@pytest.mark.parametrize(("version", "digest"), [(3, "974f39e2fa7a1ad7"), (5, "0db419d15b1cd23a")])
+def test_the_known_hashes_never_change(version, digest):
+    later = {name for name, kind in BLOCK_TYPES.items() if kind.since > version}
+    of_gguf = {name: known for name, known in DECODER_HASHES[3].items() if name not in later}
+    listed = json.dumps(DECODER_HASHES | {3: of_gguf}, sort_keys=True).encode()
+    assert hashlib.sha256(listed).hexdigest()[:16] == digest
 
 
 def test_the_cache_of_version_3_rounds_as_numpy():

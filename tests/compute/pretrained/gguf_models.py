@@ -23,8 +23,16 @@ LLAMA = tiny.LLAMA | {"intermediate_size": 64}
 QWEN2 = tiny.QWEN2 | {"intermediate_size": 64}
 QWEN3 = tiny.QWEN3 | {"intermediate_size": 64}
 WIDE = LLAMA | {"hidden_size": 256, "intermediate_size": 256, "num_hidden_layers": 1}
-"""Wide enough for the blocks of Q4_K, Q5_K and Q6_K."""
-_FACTORS = {"Q4_K": (0, [2e-4, 15e-4]), "Q5_K": (0, [1e-4, 15e-4]), "Q6_K": (208, [5e-5])}
+"""Wide enough for the blocks of 256 weights."""
+_FACTORS = {
+    "Q2_K": (80, [4e-3, 6e-3]),
+    "Q3_K": (108, [8e-4]),
+    "Q4_K": (0, [2e-4, 15e-4]),
+    "Q5_K": (0, [1e-4, 15e-4]),
+    "Q6_K": (208, [5e-5]),
+    "IQ4_NL": (0, [5e-4]),
+    "IQ4_XS": (0, [3e-5]),
+}
 """Where a block has its float16 factors, and values that give weights of a usual size."""
 
 
@@ -122,7 +130,7 @@ def _convert(sizes):
 
 
 def _quantize(weights, kind):
-    """The package cannot quantize to the K types, so these get seeded blocks instead."""
+    """The package cannot quantize to the K and IQ types, so these get seeded blocks instead."""
     if kind.name not in _FACTORS:
         return gguf.quantize(weights, kind)
     (block, size), (start, factors) = gguf.GGML_QUANT_SIZES[kind], _FACTORS[kind.name]

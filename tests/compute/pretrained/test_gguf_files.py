@@ -116,6 +116,33 @@ def test_a_tensor_is_refused_by_name(path, options, said):
         open_pretrained(write_gguf(path, **options))
 
 
+@pytest.mark.parametrize("split", [0, 8])
+@pytest.mark.parametrize(
+    ("options", "said"),
+    [
+        ({}, "type MXFP4; AIOS runs its architecture.*Choose another file"),
+        ({"metadata": {"general.architecture": "novel"}}, "architecture is novel"),
+        ({"metadata": {"llama.attention.novel": 1}}, "attention.novel"),
+        ({"metadata": {"tokenizer.ggml.pre": "novel"}}, "novel"),
+        ({"tensors": {"blk.0.novel.bias": VECTOR}}, "tensor blk.0.novel.bias"),
+    ],
+)
+def test_another_type_is_advised_only_if_it_would_run(path, options, said, split):
+    first = write_gguf(path, kinds={"blk.1.ffn_down.weight": "MXFP4"}, split=split, **options)
+    with pytest.raises(Invalid, match=f"pretrained_unsupported.*{said}") as refusal:
+        open_pretrained(first)
+    assert ("Q4_K_M" in str(refusal.value)) == (not options)
+
+
+def test_a_q4_0_file_with_the_q4_1_of_an_importance_matrix_is_near_its_floats(path):
+    stored = gguf.GGUFReader(write_gguf(path, kind="Q4_0", kinds={"blk.0.ffn_down.weight": "Q4_1"}))
+    floats = {one.name: gguf.dequantize(one.data, one.tensor_type) for one in stored.tensors}
+    names = path, write_gguf(path.with_name("floats.gguf"), kind="F32", tensors=floats)
+    decoders = (open_pretrained(name).load(Decoder) for name in names)
+    ours, theirs = (np.vstack([*decoder.logits([*range(0, 240, 3)])]) for decoder in decoders)
+    assert (ours - theirs).std() < 0.1 * theirs.std()
+
+
 def test_the_context_is_the_models_own_unless_it_has_a_window(path):
     keys = {"llama.context_length": 131072, "llama.expert_count": 0, "quantize.imatrix.file": "a"}
     assert open_pretrained(write_gguf(path, metadata=keys)).architecture.context == 131072

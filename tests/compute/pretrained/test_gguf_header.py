@@ -14,7 +14,7 @@ from gguf import GGMLQuantizationType, GGUFValueType
 from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.pretrained.gguf import header as header_module
 from compute.pretrained.gguf.architecture import match_tensors, read_architecture
-from compute.pretrained.gguf.header import parse_header, read_header
+from compute.pretrained.gguf.header import check_types, parse_header, read_header
 from p2p_aios.errors import Invalid
 from tests.compute.pretrained.gguf_models import finish, write_gguf
 
@@ -69,7 +69,7 @@ def test_every_other_type_is_refused_by_its_name(tmp_path, kind):
     add_random_tensor(writer, random.Random(0), "a", kind)
     finish(writer)
     with pytest.raises(Invalid, match=f"pretrained_unsupported.*of the type {kind.name};"):
-        read_header(tmp_path / "a.gguf")
+        check_types([read_header(tmp_path / "a.gguf")])
 
 
 def text(value):
@@ -113,10 +113,13 @@ LIES = {
 
 @pytest.mark.parametrize("said", LIES)
 def test_a_lie_in_a_large_file_is_named_before_anything_is_allocated(said):
+    def read(size):
+        return LIES[said].ljust(size, b"\0")
+
     tracemalloc.start()
     try:
         with pytest.raises(Invalid, match=said):
-            parse_header(Path("a.gguf"), 10**9, lambda size: LIES[said].ljust(size, b"\0"))
+            check_types([parse_header(Path("a.gguf"), 10**9, read)])
         assert tracemalloc.get_traced_memory()[1] < 10**6
     finally:
         tracemalloc.stop()
@@ -135,7 +138,7 @@ def test_a_file_that_is_cut_anywhere_is_refused(tmp_path):
 
 def test_a_damaged_header_is_refused_or_has_the_same_tensors(tmp_path):
     def read(content):
-        header = parse(bytes(content))
+        check_types([header := parse(bytes(content))])
         return match_tensors(read_architecture(header.metadata, header.tensors), header.tensors)
 
     content, draw = write_gguf(tmp_path / "a.gguf").read_bytes(), random.Random(0)

@@ -25,8 +25,13 @@ CHOSEN = {
     "Q4_K_M": "large/a-Q4_K_M-00001-of-00002.gguf",
     "UD-Q6_K_XL": "a-UD-Q6_K_XL.gguf",
     "Q8_0": None,
+    "IQ4_XS": "m_iq4_xs.gguf",
+    "XS": None,
+    "K_M": None,
+    "Q2_K": "z-Q2_K.gguf",
 }
 OTHERS = ["mmproj-F16.gguf", "a-Q8_0-00002-of-00002.gguf", "imatrix-Q8_0.gguf", "a-Q8_0.gguf.md5"]
+OTHERS += ["a_q2_k.gguf"]
 
 
 @pytest.fixture(autouse=True)
@@ -103,8 +108,8 @@ def test_a_damaged_file_is_noticed_and_renewing_mends_it(hub):
 
 
 def test_an_unknown_type_in_the_last_file_is_refused_before_the_download(hub):
-    with pytest.raises(Invalid, match=r"pretrained_unsupported.*Q4_1"):
-        open_pretrained(publish(hub, split=8, kinds={"blk.1.ffn_down.weight": "Q4_1"}))
+    with pytest.raises(Invalid, match=r"pretrained_unsupported.*MXFP4"):
+        open_pretrained(publish(hub, split=8, kinds={"blk.1.ffn_down.weight": "MXFP4"}))
     assert has_only_peeked(hub)
 
 
