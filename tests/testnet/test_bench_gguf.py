@@ -103,7 +103,7 @@ def test_drafts_leave_the_greedy_answer_of_llama_cpp_as_it_is(model):
 
 
 @pytest.mark.slow
-def test_both_parts_run_beside_llama_cpp(model, monkeypatch, tmp_path):
+def test_all_parts_run_beside_llama_cpp(model, monkeypatch, tmp_path):
     pytest.importorskip("llama_cpp")
     draft = write_model(tmp_path / "draft", CONFIG | {"num_hidden_layers": 1})
     small = {"MODEL": model, "SMALL_MODEL": draft, "LONG_CONTEXT": 1024, "TURNS": 1, "KERNELS": {}}
@@ -112,8 +112,11 @@ def test_both_parts_run_beside_llama_cpp(model, monkeypatch, tmp_path):
     for name in ("FREE", "EDITING", "TUNING"):
         monkeypatch.setattr(drafts, name, getattr(drafts, name)[:2])
     figures, _ = measure(part=[TransformerPart.GGUF, TransformerPart.GGUF_LARGE])
+    figures |= measure(part=[TransformerPart.GGUF_TYPES])[0]
     assert (figures["gguf_hash_settings"], figures["gguf_distinct_hashes"]) == (4, 1)
-    assert 0.8 < figures["gguf_kl_ratio"] < 1.25
+    for mix in ("", "q4_1_", "iq4_nl_", "iq4_xs_", "q3_k_m_", "q2_k_"):
+        assert 0.8 < figures[f"gguf_{mix}kl_ratio"] < 1.25
+    assert figures["gguf_iq4_xs_prefill_ratio"] > 0 < figures["gguf_iq4_xs_decode_ratio"]
     for work in ("prefill", "decode", "decode8", "memory", "start", "4096_decode", "8b_prefill"):
         assert figures[f"gguf_{work}_ratio"] > 0
     for prefix in ("gguf_", "gguf_t07_"):

@@ -53,6 +53,7 @@ class TransformerPart(StrEnum):
     SAFETENSORS = "safetensors"
     GGUF = "gguf"
     GGUF_LARGE = "gguf-large"
+    GGUF_TYPES = "gguf-types"
 
 
 class ImagesPart(StrEnum):

@@ -46,14 +46,14 @@ _RANDOM_FACTORS: Final = {"Q4_K": (1e-4, 7.5e-4), "Q6_K": (2e-5,)}
 """They give random blocks the size of real weights, about ±0.03."""
 
 
-def quantized_file(model: Pretrained, report: Report) -> Path:
-    """A SmolLM2 in Q4_K_M, quantized by llama.cpp."""
-    path = _folder() / f"{model.base.id.hex()[:16]}-q4_k_m.gguf"
+def quantized_file(model: Pretrained, report: Report, mix: str = "Q4_K_M") -> Path:
+    """A SmolLM2 that llama.cpp has quantized. mix: as `llama-quantize` names it."""
+    path = _folder() / f"{model.base.id.hex()[:16]}-{mix.lower()}.gguf"
     if not path.exists():
         report(f"quantizing, only this once: {path}")
         with _replacing(path) as draft:
             convert(model.folder, whole := draft.with_name("bfloat16"))
-            quantize(whole, draft, "Q4_K_M")
+            quantize(whole, draft, mix)
     return path
 
 

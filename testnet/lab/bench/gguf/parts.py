@@ -45,6 +45,10 @@ DECODE_TURNS: Final = 7
 STEPS: Final = 3
 """In a turn of decoding."""
 PASSAGES: Final = 4
+SMALL_MIXES: Final = ("Q4_1", "IQ4_NL")
+MIXES: Final = ("IQ4_XS", "Q3_K_M", "Q2_K")
+"""Their blocks of 256 weights do not fit the rows of the small model."""
+TIMED_MIX: Final = "IQ4_XS"
 OURS: Final = "aios"
 PEERS: Final = {
     "default": PeerSettings(),
@@ -110,7 +114,7 @@ def measure_usual(texts: Sequence[str], report: Report) -> Measured:
         _compare_speeds(table, "", sides, tokens[:CONTEXT], (1, CHATS))
         some = {name: sides[name] for name in (OURS, *_ATTENTIONS)}
         _compare_threads(table, "", some, prompt)
-        _compare_quality(table, some, model.folder, tokens)
+        _compare_quality(table, "", some, tokens, _score_float32(table, model.folder, tokens))
         hashes = _hash_batches(sides[OURS], prompt)
     with _open_sides(small, CHATS, CONTEXT, _ATTENTIONS) as sides:
         _compare_threads(table, "135m_", sides, prompt)
@@ -139,6 +143,22 @@ def measure_large(texts: Sequence[str], report: Report) -> Measured:
     report("loading the 8B file")
     with _open_sides(large, 1, CONTEXT, ["no_mmap", "only_flash"]) as sides:
         _compare_speeds(table, "8b_", sides, tokens[:PROMPT_8B], (1,))
+    return table.figures, table.peers
+
+
+def measure_types(texts: Sequence[str], report: Report) -> Measured:
+    """The part `gguf-types`: the quality of further quantizations, and the speed of one."""
+    table = _begin(report)
+    for name, mixes in ((SMALL_MODEL, SMALL_MIXES), (MODEL, MIXES)):
+        model = open_pretrained(name)
+        paths = {mix: quantized_file(model, report, mix) for mix in mixes}
+        tokens = _read_tokens(paths[mixes[0]], texts, PASSAGES * CONTEXT)
+        expected = _score_float32(table, model.folder, tokens)
+        for mix, path in paths.items():
+            with _open_sides(path, 1, CONTEXT, _ATTENTIONS) as sides:
+                _compare_quality(table, f"{mix.lower()}_", sides, tokens, expected)
+    with _open_sides(paths[TIMED_MIX], 1, CONTEXT, list(PEERS)) as sides:
+        _compare_speeds(table, f"{TIMED_MIX.lower()}_", sides, tokens[:CONTEXT], (1,))
     return table.figures, table.peers
 
 
@@ -262,17 +282,32 @@ def _compare_threads(table: Comparison, prefix: str, sides: _Sides, prompt: Sequ
     table.note(f"gguf_{prefix}two_threads_speedup", gains)
 
 
-def _compare_quality(table: Comparison, sides: _Sides, folder: Path, tokens: Sequence[int]) -> None:
-    divergences: _Samples = {name: [] for name in sides}
-    with open_contender(folder, 1, CONTEXT) as float32:
-        _take_turns({**sides, "float32": float32}, "threads", len(os.sched_getaffinity(0)))
-        for start in range(0, len(tokens), CONTEXT):
-            table.report(f"comparing with float32: {start} of {len(tokens)} tokens")
-            order = "score", tokens[start : start + CONTEXT], CONTEXT
-            expected = float32.ask(*order)
-            for name, side in sides.items():
-                divergences[name].append(divergence(expected, side.ask(*order)))
-    table.add("kl", "nats", {name: [mean(own)] for name, own in divergences.items()})
+def _score_float32(table: Comparison, folder: Path, tokens: Sequence[int]) -> list[Float32s]:
+    table.report(f"reading {len(tokens)} tokens in float32")
+    with open_contender(folder, 1, CONTEXT) as side:
+        return list(_score_passages(side, tokens))
+
+
+def _compare_quality(
+    table: Comparison,
+    prefix: str,
+    sides: _Sides,
+    tokens: Sequence[int],
+    expected: Sequence[Float32s],
+) -> None:
+    """expected: as `_score_float32` gives."""
+    divergences: _Samples = {}
+    for name, side in sides.items():
+        table.report(f"comparing {name} with float32")
+        divergences[name] = [mean(map(divergence, expected, _score_passages(side, tokens)))]
+    table.add(f"{prefix}kl", "nats", divergences)
+
+
+def _score_passages(side: Contender, tokens: Sequence[int]) -> Iterator[Float32s]:
+    """The logits of each passage of CONTEXT tokens, calculated on all cores."""
+    side.ask("threads", len(os.sched_getaffinity(0)))
+    for start in range(0, len(tokens), CONTEXT):
+        yield side.ask("score", tokens[start : start + CONTEXT], CONTEXT)
 
 
 def _hash_batches(side: Contender, prompt: Sequence[int]) -> list[str]:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from testnet.lab.bench import Measured, TransformerPart
-from testnet.lab.bench.gguf.parts import measure_large, measure_usual
+from testnet.lab.bench.gguf.parts import measure_large, measure_types, measure_usual
 from testnet.lab.bench.learning import transformer
 
 
@@ -20,7 +20,11 @@ def measure(
     peers: dict[str, float] = {}
     if data is not None and TransformerPart.SAFETENSORS in part:
         figures, peers = transformer.measure(data, encoder, decoder, report)
-    works = {TransformerPart.GGUF: measure_usual, TransformerPart.GGUF_LARGE: measure_large}
+    works = {
+        TransformerPart.GGUF: measure_usual,
+        TransformerPart.GGUF_LARGE: measure_large,
+        TransformerPart.GGUF_TYPES: measure_types,
+    }
     for name, work in works.items():
         if name in part:
             ours, theirs = work(transformer.read_questions(data, report) if data else [], report)
