@@ -10,6 +10,7 @@ of a claim. `formats` has the interface that turns the files of any model into s
 
 A chat follows a `grammar` if it has a schema (`json_schemas`, `schema_values`, `schema_rules`) or
 `tools` (`tool_prompts`, `tool_calls`, `openai_tools`), and `narrowings` tells what that leaves out.
+It may begin with a thought (`thinking`), and `samplers` steer its choice of tokens.
 `steps` chains the answers of an agent that runs its own tools.
 Pretrained heads have `classification` and `reranking`, whose scores `rankings` orders.
 

@@ -43,6 +43,7 @@ from compute.answers.openai_chat import (
     CHAT_PARAMETERS,
     SAMPLING,
     STEERING,
+    THINKING_PARAMETERS,
     chat_arguments,
     chat_completion,
     check_parameters,
@@ -52,6 +53,7 @@ from compute.answers.openai_chat import (
     read_message,
     read_sampling,
     schema_argument,
+    thought_items,
     unsupported,
     usage_of,
     usual_message,
@@ -74,6 +76,7 @@ from compute.answers.pictures import (
 )
 from compute.answers.rankings import rank, read_top
 from compute.answers.receipts import AnswerReceipt
+from compute.answers.samplers import SAMPLERS, asked_samplers, read_samplers
 from compute.answers.selection import FieldSelection
 from compute.answers.skills import FIRST_RULE
 from compute.answers.steps import (
@@ -94,5 +97,15 @@ from compute.answers.steps import (
     result_of,
     without_offer,
 )
+from compute.answers.thinking import (
+    BUDGET,
+    SWITCH,
+    THINKING,
+    THOUGHT,
+    THOUGHT_TOKENS,
+    read_thinking,
+    split_thought,
+    without_thinking,
+)
 from compute.answers.tools import CALLS_MAX
-from compute.answers.versions import limit_question, oldest_question
+from compute.answers.versions import in_version_4, limit_question, oldest_question, undisputable

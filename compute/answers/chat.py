@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from copy import copy
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from compute.answers import tools
 from compute.answers.drafts.choosing import open_drafters
@@ -11,6 +11,7 @@ from compute.answers.drafts.drafter import Drafter
 from compute.answers.grammar import TokenGrammar, check_grammar, json_rule, list_narrowings
 from compute.answers.json_schemas import read_schema
 from compute.answers.narrowings import Narrowing
+from compute.answers.samplers import SAMPLERS, asked_samplers, open_sampling, read_samplers
 from compute.answers.skills import (
     COUNT,
     GGUF_INPUT_BYTES_MAX,
@@ -28,14 +29,31 @@ from compute.answers.skills import (
     read_number,
     record,
 )
+from compute.answers.thinking import (
+    BUDGET,
+    SWITCH,
+    THINKING,
+    THOUGHT,
+    THOUGHT_TOKENS,
+    begin_thought,
+    read_thinking,
+    split_thought,
+    without_thinking,
+)
 from compute.answers.tool_calls import CallingForm
 from compute.answers.tool_prompts import encode_question
 from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
 from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.decoder import shared_length
-from compute.exact.transformer.sampling import TokenSampling
-from compute.pretrained.api import ROLES, Pretrained, is_in_memory, load_shared
+from compute.pretrained.api import (
+    ROLES,
+    Pretrained,
+    Thinking,
+    is_in_memory,
+    load_shared,
+    may_have_mark,
+)
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import (
     CHAT_TOKENS_MAX,
@@ -58,12 +76,22 @@ _TOOL_MESSAGE: Final = record(
     },
     ["role", "content"],
 )
+_THINKING_MESSAGE: Final = record(
+    _TOOL_MESSAGE["properties"] | {THOUGHT: TEXT}, ["role", "content"]
+)
 _TOKEN: Final = {"token": TEXT, "bytes": array(COUNT), "logprob": {"type": ["number", "null"]}}
 _OUTPUT: Final = {
     "text": TEXT,
     "finish_reason": {"type": "string", "enum": ["stop", "length"]},
     "input_tokens": COUNT,
     "output_tokens": COUNT,
+}
+_LOGPROBS: Final = array(record({**_TOKEN, "top_logprobs": array(record(_TOKEN))}))
+_CALLING_OUTPUT: Final = {
+    **_OUTPUT,
+    "logprobs": _LOGPROBS,
+    "finish_reason": {"type": "string", "enum": ["stop", "length", "tool_calls"]},
+    "tool_calls": tools.CALLS,
 }
 
 
@@ -89,10 +117,7 @@ class WritingSkill(TransformerSkill, ABC):
     """A `ModelSkill` whose answers grow in steps."""
 
     input_schema: Json
-    output_schema = record(
-        {**_OUTPUT, "logprobs": array(record({**_TOKEN, "top_logprobs": array(record(_TOKEN))}))},
-        _OUTPUT,
-    )
+    output_schema = record(_OUTPUT | {"logprobs": _LOGPROBS}, _OUTPUT)
 
     @property
     def context(self) -> int:
@@ -109,6 +134,16 @@ class WritingSkill(TransformerSkill, ABC):
     def is_in_memory(self) -> bool:
         """Whether a writer would share its weights with one that is open on this machine."""
         return is_in_memory(self.pretrained, self._arithmetic)
+
+    def in_version_4(self) -> Self:
+        """A copy that refuses the samplers."""
+        older, known = copy(self), self.input_schema["properties"]
+        kept = {name: own for name, own in known.items() if name not in SAMPLERS}
+        older.input_schema = self.input_schema | {"properties": kept}
+        return older
+
+    def differs_in_5(self, read: Json, output: Json | None = None, /) -> bool:
+        return bool(asked_samplers(read)) or super().differs_in_5(read, output)
 
     def open_drafters(self, draft: Pretrained | None = None) -> list[Drafter]:
         """The default ones, and this draft model. Raises as `open_drafters`."""
@@ -138,7 +173,7 @@ class WritingSkill(TransformerSkill, ABC):
         if len(stops) > STOPS_MAX or not are_texts:
             why = f"`stop` may have {STOPS_MAX} texts of 1 to {STOP_CHARS_MAX} characters"
             raise malformed(why, "stop")
-        return options | ({"stop": stops} if stops else {})
+        return options | read_samplers(arguments) | ({"stop": stops} if stops else {})
 
     def _follow(self, prompt: list[int], asked: ReadQuestion, what: str) -> GrowingAnswer:
         arguments, sizes, start = asked.arguments, self.pretrained.architecture, len(prompt)
@@ -148,7 +183,7 @@ class WritingSkill(TransformerSkill, ABC):
             why = f"the {what} has {start:,} tokens, but with its answer only {context:,} fit"
             raise Invalid("context_exceeded", why)
         sizes.check_tokens(prompt)
-        sampling = TokenSampling(arguments["temperature"], arguments["top_p"], asked.question.seed)
+        sampling = open_sampling(arguments, asked.question.seed, self.coder, sizes.vocabulary)
         end, stops = min(context, start + arguments["max_tokens"]), arguments.get("stop", ())
         return GrowingAnswer(list(prompt), start, end, sampling, stops, arguments.get("logprobs"))
 
@@ -157,15 +192,15 @@ class ChatSkill(WritingSkill):
     skill = Skill.CHAT
     description = "Answers the last message of a chat."
     added = ("stop", "logprobs")
-    input_schema = _chat_schema(_TOOL_MESSAGE, tools.ADDED_ARGUMENTS)
-    output_schema = record(
-        {
-            **WritingSkill.output_schema["properties"],
-            "finish_reason": {"type": "string", "enum": ["stop", "length", "tool_calls"]},
-            "tool_calls": tools.CALLS,
-        },
-        _OUTPUT,
-    )
+    input_schema = _chat_schema(_THINKING_MESSAGE, tools.ADDED_ARGUMENTS | SAMPLERS | THINKING)
+    output_schema = record(_CALLING_OUTPUT | {THOUGHT: TEXT, THOUGHT_TOKENS: COUNT}, _OUTPUT)
+
+    def in_version_4(self) -> Self:
+        """A copy that refuses the samplers, and all about thoughts."""
+        older = copy(self)
+        older.input_schema = _chat_schema(_TOOL_MESSAGE, tools.ADDED_ARGUMENTS)
+        older.output_schema = record(_CALLING_OUTPUT, _OUTPUT)
+        return older
 
     def in_version_2(self) -> "ChatSkill":
         """A copy that refuses a schema, tools, calls and results."""
@@ -179,12 +214,34 @@ class ChatSkill(WritingSkill):
         """Whether the model can decide by itself to call a tool."""
         return self.coder.call_syntax is not None
 
+    @property
+    def can_think(self) -> bool:
+        return self.version >= 5 and self.coder.thought_marks is not None
+
+    def differs_in_5(self, read: Json, output: Json | None = None, /) -> bool:
+        """Without an output, it also takes arguments that are not read yet, and raises as that."""
+        if super().differs_in_5(read, output) or THOUGHT in (output or {}):
+            return True
+        if output is None and self.can_think:
+            read = self.read(read)
+        answers = (own["content"] for own in read["messages"] if own["role"] == "assistant")
+        if read != without_thinking(read) or any(map(may_have_mark, answers)):
+            return self.can_think
+        if tools.find_addition(read):  # The mark of a thought competes with a grammar's tokens.
+            return self._may_think(read)
+        if output is None and self.can_think:
+            return begin_thought(self.coder, self._encode(read), self._thinking(read)) is not None
+        return False
+
     def read(self, arguments: Json) -> Json:
         """With a schema or tools, it is too slow for an event loop, and raises as `read_schema`."""
         check_names(arguments, self.input_schema["properties"])
         if not (given := read_list(arguments, "messages")):
             raise malformed("`messages` must be a list with at least one message", "messages")
         read = {"messages": list(map(self._read_message, given)), **self._options(arguments)}
+        read |= read_thinking(arguments)
+        if read != (plain := without_thinking(read)) and not self.can_think:
+            read = plain
         tools.check_results(read["messages"])
         if arguments.get("schema") is not None:
             if "stop" in read:
@@ -203,7 +260,9 @@ class ChatSkill(WritingSkill):
     def begin(self, asked: ReadQuestion) -> GrowingAnswer:
         coder, read = self.coder, asked.arguments
         vocabulary = self.pretrained.architecture.vocabulary
-        answer = self._follow(encode_question(coder, read), asked, "chat")
+        answer = self._follow(self._encode(read), asked, "chat")
+        if self._may_think(read):
+            answer.thought = begin_thought(coder, answer.tokens, self._thinking(read))
         if "tools" in read:
             form = CallingForm(coder, read)
             answer.grammar = TokenGrammar(coder, vocabulary, form.lark(self.version))
@@ -215,7 +274,7 @@ class ChatSkill(WritingSkill):
 
     def count_tokens(self, read: Json) -> int:
         """Count the tokens of the prompt, for what `read` has given."""
-        return len(encode_question(self.coder, read))
+        return len(self._encode(read))
 
     def list_narrowings(self, version: int, *chats: Json) -> frozenset[Narrowing]:
         """Those of the grammars for what `read` has given. It is as slow as that."""
@@ -223,7 +282,26 @@ class ChatSkill(WritingSkill):
         texts += [read["schema"] for read in chats if "schema" in read]
         return frozenset(own for text in texts for own in list_narrowings(text, version))
 
-    def _read_message(self, message: Any) -> Json:
+    def _thinking(self, read: Json) -> Thinking | None:
+        return Thinking(read.get(SWITCH), read.get(BUDGET)) if self.can_think else None
+
+    def _may_think(self, read: Json) -> bool:
+        """With a schema, tools or results, a model that has a switch thinks only if it is asked."""
+        if not ((thinking := self._thinking(read)) and (marks := self.coder.thought_marks)):
+            return False
+        is_off = marks.has_switch and not thinking.is_asked
+        return not (is_off and tools.find_addition(read))
+
+    def _encode(self, read: Json) -> list[int]:
+        return encode_question(self.coder, read, self._thinking(read))
+
+    def _read_message(self, given: Any) -> Json:
+        message, thought = split_thought(given) if self.version >= 5 else (given, None)
+        if not isinstance(thought, str | None):
+            raise malformed(f"`{THOUGHT}` must be a text", "messages")
+        return self._read_turn(message) | ({THOUGHT: thought} if thought else {})
+
+    def _read_turn(self, message: Any) -> Json:
         if "tools" in self.input_schema["properties"] and tools.is_about_tools(message):
             return tools.read_tool_message(message)
         is_pair = isinstance(message, dict) and message.keys() == {"role", "content"}

@@ -1,6 +1,7 @@
 """Continues a text with a decoder, without a chat template."""
 
 from compute.answers.chat import WritingSkill, writing_options
+from compute.answers.samplers import SAMPLERS
 from compute.answers.skills import (
     COUNT,
     TEXT,
@@ -24,6 +25,7 @@ class CompleteSkill(WritingSkill):
             "prompt": {"anyOf": [TEXT, array(COUNT)]},
             "echo": {"type": "boolean", "default": False},
             **writing_options(tokens_min=0, tokens=16, alternatives_max=5),
+            **SAMPLERS,
         },
         ["prompt"],
     )

@@ -56,6 +56,8 @@ class EngineStep:
     """Of the input. They are no part of the output."""
     is_unavailable: bool = False
     """Whether the fault lies with this machine instead, and says nothing about the question."""
+    thought: str = ""
+    """New text of the thought of a chat. It comes before the piece."""
 
     def require(self) -> "EngineStep":
         """Raises its fault."""
@@ -92,6 +94,9 @@ def _in_version(newest: Mapping[Skill, ModelSkill], version: int) -> dict[Skill,
     for own in skills.values():
         if hasattr(own, "version"):
             own.version = version
+    for skill in WRITING:
+        if version < 5 and skill in skills:
+            skills[skill] = cast("ChatSkill", skills[skill]).in_version_4()
     if version < 3 and Skill.CHAT in skills:
         skills[Skill.CHAT] = cast("ChatSkill", skills[Skill.CHAT]).in_version_2()
     return _first_version(skills) if version == 1 else skills
@@ -237,20 +242,21 @@ def _open_writer(skill: "WritingSkill", draft: "Pretrained | None") -> "AnswerWr
 
 
 def _advance(writer: "AnswerWriter") -> dict[int, EngineStep]:
-    told = {number: len(answer.text) for number, answer in writer.answers.items()}
+    told = {n: (len(own.thought_text), len(own.text)) for n, own in writer.answers.items()}
     writer.advance()
     steps = {}
-    for number, length in told.items():
+    for number, (thought_chars, text_chars) in told.items():
         answer = writer.answers[number]
+        thought, piece = answer.thought_text[thought_chars:], answer.text[text_chars:]
         # The text that a step has written before a fault goes out first, and the fault after it.
-        if answer.fault is not None and len(answer.text) == length:
+        if answer.fault is not None and not (thought or piece):
             steps[number] = _refusal(answer.fault)
             writer.release(number)
         elif answer.output is not None:
-            steps[number] = _result(answer.output, answer.text[length:])
+            steps[number] = replace(_result(answer.output, piece), thought=thought)
             writer.release(number)
-        elif len(answer.text) > length:
-            steps[number] = EngineStep(answer.text[length:])
+        elif thought or piece:
+            steps[number] = EngineStep(piece, thought=thought)
     return steps
 
 

@@ -18,11 +18,12 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.answers.openai_chat import completion_logprobs
+from compute.answers.openai_chat import completion_logprobs, thought_items
 from compute.answers.openai_tools import call_items, chat_calls, has_only_calls
 from compute.answers.rankings import rank_results
 from compute.answers.receipts import METADATA, RECEIPT_KEY, WRAPPERS, AnswerReceipt, receipts_in
 from compute.answers.skills import Json, canonical, parse_object
+from compute.answers.thinking import THOUGHT, THOUGHT_TOKENS
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness.intervals import Estimate
 from p2p_aios.ledger.fairness.report import FairnessReport
@@ -133,12 +134,16 @@ class _EnvelopeWalk:
         calls = map(self._function, self._calls(call_items, self._receipt, given))
         counts = ([own.output.get(f"{s}_tokens") for own in receipts] for s in ("input", "output"))
         read, written = (sum(n for n in numbers if type(n) is int) for numbers in counts)
-        usage = {"prompt_tokens": read, "input_tokens": read, "total_tokens": read + written}
+        usage: Json = {"prompt_tokens": read, "input_tokens": read, "total_tokens": read + written}
         usage |= {"completion_tokens": written, "output_tokens": written}
+        thought_tokens = self._receipt.output.get(THOUGHT_TOKENS, 0)
+        for name in ("completion_tokens_details", "output_tokens_details"):
+            usage[name] = partial(self._beside, {THOUGHT_TOKENS: thought_tokens})
+        thoughts = thought_items(self._receipt.output, str(given.get("id")))
         return {
             "model": self._receipt.claim.name,
             "choices": [self._choice(given, index, own) for index, own in enumerate(receipts)],
-            "output": [*messages, *calls],
+            "output": [*thoughts, *messages, *calls],
             "output_text": text,
             "status": status,
             "incomplete_details": {"reason": "max_output_tokens"} if is_cut else None,
@@ -174,6 +179,7 @@ class _EnvelopeWalk:
     def _message(self, given: Json, own: AnswerReceipt, text: _Check) -> Json:
         content = self._no_text if has_only_calls(own.output) else text
         message: Json = {"role": "assistant", "content": content, "parsed": self._parsed(own, text)}
+        message[THOUGHT] = partial(self._equal, own.output.get(THOUGHT))
         calls = [
             call | {"index": index, "function": self._function(call["function"])}
             for index, call in enumerate(self._calls(chat_calls, own, given))

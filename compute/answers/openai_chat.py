@@ -16,16 +16,21 @@ from compute.answers.openai_tools import (
     read_calls,
     read_tools,
 )
+from compute.answers.samplers import SAMPLERS, asked_samplers
 from compute.answers.skills import NUMBER_MAX, Json, malformed, read_number
+from compute.answers.thinking import BUDGET, SWITCH, THOUGHT, THOUGHT_TOKENS, without_thinking
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
-SAMPLING: Final = ("temperature", "top_p", "seed", "max_tokens", "stop")
+_FIRST_SAMPLING: Final = ("temperature", "top_p", "seed", "max_tokens", "stop")
+SAMPLING: Final = (*_FIRST_SAMPLING, *SAMPLERS, "repetition_penalty")
+THINKING_PARAMETERS: Final = (SWITCH, BUDGET, "thinking_budget_tokens", "chat_template_kwargs")
 _PLAIN_PARAMETERS: Final = (
-    *SAMPLING,
+    *_FIRST_SAMPLING,
     *("messages", "max_completion_tokens", "logprobs", "top_logprobs"),
 )
-CHAT_PARAMETERS: Final = (*_PLAIN_PARAMETERS, "response_format", "tool_choice")
+_TOOL_PARAMETERS: Final = (*_PLAIN_PARAMETERS, "response_format", "tool_choice")
+CHAT_PARAMETERS: Final = (*_TOOL_PARAMETERS, *SAMPLING, *THINKING_PARAMETERS)
 STEERING: Final[Mapping[str, list[Any]]] = {
     **{name: [0] for name in ("frequency_penalty", "presence_penalty", "min_p")},
     "best_of": [1],
@@ -33,7 +38,7 @@ STEERING: Final[Mapping[str, list[Any]]] = {
     "repetition_penalty": [1],
     "top_k": [0, -1],
 }
-"""Ways to choose tokens that no skill has, with the values that ask for nothing."""
+"""Ways to choose tokens that version 4 of answers lacks, with the values that ask for nothing."""
 _NEUTRAL: Final[Mapping[str, list[Any]]] = {
     **STEERING,
     "background": [False],
@@ -66,16 +71,20 @@ def chat_arguments(body: Json, version: int = 3) -> Json:
     """Those of `ChatSkill`, for the body of a chat completion. Raises as `check_parameters`.
 
     version: of answers. Before 3, offered tools are dropped, and JSON and calls are refused.
+    Before 5, thoughts and the wish for them are dropped, and the samplers are refused.
     """
     if version < 3:
-        return _read_plain_chat(check_parameters(body, _PLAIN_PARAMETERS))
-    given = check_parameters(body, CHAT_PARAMETERS)
-    return read_chat(given) | schema_argument(given.get("response_format"), "response_format")
+        return without_thinking(_read_plain_chat(check_parameters(body, _PLAIN_PARAMETERS)))
+    given = check_parameters(body, CHAT_PARAMETERS if version >= 5 else _TOOL_PARAMETERS)
+    chat = read_chat(given) | schema_argument(given.get("response_format"), "response_format")
+    return chat if version >= 5 else without_thinking(chat)
 
 
 def chat_completion(output: Json, id: str, model: str, created: int = 0) -> Json:
     content = None if has_only_calls(output) else output["text"]
     message = {"role": "assistant", "content": content, "refusal": None}
+    if THOUGHT in output:
+        message[THOUGHT] = output[THOUGHT]
     if calls := chat_calls(output, id):
         message["tool_calls"] = calls
     logprobs = {"content": output["logprobs"], "refusal": None} if "logprobs" in output else None
@@ -87,7 +96,19 @@ def chat_completion(output: Json, id: str, model: str, created: int = 0) -> Json
 
 def usage_of(outputs: Sequence[Json]) -> Json:
     read, written = (sum(own[f"{side}_tokens"] for own in outputs) for side in ("input", "output"))
-    return {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}
+    usage = {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}
+    if counts := [own[THOUGHT_TOKENS] for own in outputs if THOUGHT_TOKENS in own]:
+        usage["completion_tokens_details"] = {THOUGHT_TOKENS: sum(counts)}
+    return usage
+
+
+def thought_items(output: Json, answer_id: str) -> list[Json]:
+    """The item of a response that has its thought, unless that is empty."""
+    if not output.get(THOUGHT):
+        return []
+    content = [{"type": "reasoning_text", "text": output[THOUGHT]}]
+    id = "rs_" + answer_id.removeprefix("resp_")
+    return [{"id": id, "type": "reasoning", "summary": [], "content": content}]
 
 
 def completion_logprobs(output: Json) -> Json | None:
@@ -136,7 +157,7 @@ def read_chat(given: Json) -> Json:
 
 
 def read_chat_options(given: Json) -> Json:
-    arguments = read_sampling(given) | read_tools(given)
+    arguments = read_sampling(given) | read_tools(given) | _read_thinking(given)
     if "max_completion_tokens" in given:
         arguments["max_tokens"] = given["max_completion_tokens"]
     if given.get("logprobs", False) not in (True, False):
@@ -162,7 +183,8 @@ def schema_argument(form: Any, param: str) -> Json:
 
 
 def read_sampling(given: Json) -> Json:
-    arguments = {name: given[name] for name in SAMPLING if name in given}
+    arguments: Json = {name: given[name] for name in _FIRST_SAMPLING if name in given}
+    arguments |= asked_samplers({"repeat_penalty": given.get("repetition_penalty")} | given)
     if (seed := read_number(given, "seed", _SEED)) is not None:
         arguments["seed"] = seed & NUMBER_MAX
     stop = arguments.pop("stop", [])
@@ -221,11 +243,31 @@ def read_message(message: Any, param: str) -> Json:
         if role != "assistant":
             raise malformed("only a message of the assistant can have `tool_calls`", param)
         turn["tool_calls"] = read_calls(calls, param)
+    # Some servers call it `reasoning`, and their clients send that back.
+    thought = message.get(THOUGHT) or message.get("reasoning")
+    if role == "assistant" and thought and isinstance(thought, str):
+        turn[THOUGHT] = thought
     if role == "tool":
         if not isinstance(message.get("tool_call_id"), str):
             raise malformed("a tool's result needs the id of its call", param)
         turn["id"] = message["tool_call_id"]
     return turn
+
+
+def _read_thinking(given: Json) -> Json:
+    """As in llama.cpp, the effort `none` goes before the switch. No other effort sets a budget."""
+    if not isinstance(variables := given.get("chat_template_kwargs", {}), dict):
+        raise malformed("`chat_template_kwargs` must be an object", "chat_template_kwargs")
+    if others := variables.keys() - {SWITCH}:
+        why = f"a template can be given only `{SWITCH}`, and not {quoted(min(others))}"
+        raise unsupported("chat_template_kwargs", why)
+    effort, switch = given.get("reasoning_effort"), variables.get(SWITCH, given.get(SWITCH))
+    if isinstance(given.get("reasoning"), dict):
+        effort = given["reasoning"].get("effort") or effort
+    if effort == "none" or (effort and switch is None):
+        switch = effort != "none"
+    read = {SWITCH: switch, BUDGET: given.get(BUDGET, given.get("thinking_budget_tokens"))}
+    return {name: value for name, value in read.items() if value is not None}
 
 
 def _read_plain_chat(given: Json) -> Json:

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from compute.answers.receipts import AnswerReceipt, parse_receipt
 from compute.answers.skills import TOKENS, Json, canonical, parse_object
+from compute.answers.thinking import THINKING, THOUGHT
 from compute.answers.tools import is_about_tools
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
@@ -51,9 +52,10 @@ class ToolStep:
     @property
     def next_messages(self) -> list[Json]:
         output = self.receipt.output
+        call = {"role": "assistant", "content": output["text"], "tool_calls": output["tool_calls"]}
         return [
             *self.receipt.input["messages"],
-            {"role": "assistant", "content": output["text"], "tool_calls": output["tool_calls"]},
+            call | ({THOUGHT: output[THOUGHT]} if output.get(THOUGHT) else {}),
             {"role": "tool", "name": self.tool, "content": self.result},
         ]
 
@@ -206,8 +208,8 @@ def _was_asked(answer: AnswerReceipt, arguments: str) -> bool:
     skill, input = answer.claim.skill, asked_input(answer)
     if "tool_calls" in answer.output:
         return False
-    if skill is Skill.CHAT:  # It may have its own tools.
-        input = without_offer(input)
+    if skill is Skill.CHAT:  # It may have its own tools, and think as its operator has set it.
+        input = {name: own for name, own in without_offer(input).items() if name not in THINKING}
     elif answer.has_hub_tokens:
         input = {name: value for name, value in input.items() if name != TOKENS}
     try:

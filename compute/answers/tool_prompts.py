@@ -9,7 +9,7 @@ from typing import Final
 
 from compute.answers.skills import Json
 from compute.answers.tools import callable_tools, find_addition
-from compute.pretrained.api import CallSyntax, TextCoder
+from compute.pretrained.api import CallSyntax, TextCoder, Thinking
 
 PLAIN_SYNTAX: Final = CallSyntax('{"name": "', '", "arguments": ', "}")
 """For a model that knows no tools."""
@@ -17,12 +17,12 @@ ANSWER_TOOL: Final = "final answer"
 """No tool of a caller can have this name."""
 
 
-def encode_question(coder: TextCoder, read: Json) -> list[int]:
+def encode_question(coder: TextCoder, read: Json, thinking: Thinking | None = None) -> list[int]:
     """The prompt of a chat, as its skill has read it. Raises as `TextCoder.encode_chat`."""
     if find_addition(read) is None:
-        return coder.encode_chat(read["messages"])
+        return coder.encode_chat(read["messages"], thinking)
     if coder.call_syntax is None:
-        return coder.encode_tool_chat(_plain_turns(read), [])
+        return coder.encode_tool_chat(_plain_turns(read), [], thinking)
     messages, tools = read["messages"], callable_tools(read)
     if answers_by_call(coder, read):
         answer = {"name": ANSWER_TOOL, "description": "Gives the answer to the user."}
@@ -30,7 +30,7 @@ def encode_question(coder: TextCoder, read: Json) -> list[int]:
     if coder.call_syntax.between is None:
         messages = _one_call_per_turn(messages)
     functions = [_function(tool, "parameters") for tool in tools]
-    return coder.encode_tool_chat(list(map(_template_message, messages)), functions)
+    return coder.encode_tool_chat(list(map(_template_message, messages)), functions, thinking)
 
 
 def answers_by_call(coder: TextCoder, read: Json) -> bool:

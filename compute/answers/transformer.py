@@ -45,10 +45,7 @@ class TransformerSkill:
         return self._tuning is None and "text" in read and self.coder.has_names(read["text"])
 
     def differs_in_5(self, _read: Json, _output: Json | None = None, /) -> bool:
-        """The same for version 4. All steps of an agent must get the same reply.
-
-        Without an output, it tells whether any output might differ.
-        """
+        """The same for version 4. Without an output, it tells whether any output might differ."""
         return False
 
     def factors(self) -> LoraFactors:

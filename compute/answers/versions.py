@@ -4,7 +4,9 @@ from dataclasses import replace
 from typing import Final
 
 from compute.answers import tools
+from compute.answers.samplers import SAMPLERS
 from compute.answers.skills import Json, ModelSkill
+from compute.answers.thinking import without_thinking
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import (
     CHAT_TOKENS_MAX,
@@ -27,12 +29,21 @@ def limit_question(question: ModelQuestion, input: Json, version: int) -> ModelQ
     additions = {3: _added_in_3(question, input), 2: pooling or _added_in_2(question, input)}
     for needed, addition in additions.items():
         if addition and needed > version:
-            raise Invalid(
-                "answer_undisputable",
-                f"this agent has a bond, and an answer with {addition} cannot be disputed until "
-                f"its chain adopts version {needed} of `agents`",
-            )
+            raise undisputable(addition, needed)
     return replace(question, version=min(question.version, version))
+
+
+def undisputable(addition: str, needed: int) -> Invalid:
+    return Invalid(
+        "answer_undisputable",
+        f"this agent has a bond, and an answer with {addition} cannot be disputed until "
+        f"its chain adopts version {needed} of `agents`",
+    )
+
+
+def in_version_4(given: Json) -> Json:
+    """The arguments of a chat or a completion, without those that version 5 adds."""
+    return {name: own for name, own in without_thinking(given).items() if name not in SAMPLERS}
 
 
 def _differs_in_4(question: ModelQuestion, input: Json, skill: ModelSkill | None) -> bool:

@@ -9,6 +9,7 @@ from compute.answers.drafts.drafter import Drafter
 from compute.answers.drafts.speculator import Speculator
 from compute.answers.grammar import TokenGrammar
 from compute.answers.skills import DECIMALS, Json
+from compute.answers.thinking import GrowingThought
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache, cache_room
 from compute.exact.transformer.layers import Tokens
@@ -43,6 +44,8 @@ class GrowingAnswer:
     """It limits the choice of tokens. The logprobs stay those of the model without it."""
     part: Callable[[Sequence[int], bool], tuple[str, list[Json]]] | None = None
     """From the answer's tokens and whether it has ended: its text, and its whole tool calls."""
+    thought: GrowingThought | None = None
+    """What may come before the text. `stops`, `grammar` and `part` are only for the text."""
     cache: KeyValueCache = field(default_factory=KeyValueCache)
     written: str = ""
     text: str = ""
@@ -55,6 +58,18 @@ class GrowingAnswer:
     @property
     def has_ended(self) -> bool:
         return self.output is not None or self.fault is not None
+
+    @property
+    def is_thinking(self) -> bool:
+        return self.thought is not None and not self.thought.is_over
+
+    @property
+    def text_start(self) -> int:
+        return self.thought.end if self.thought else self.start
+
+    @property
+    def thought_text(self) -> str:
+        return self.thought.text if self.thought else ""
 
     @property
     def is_prompt_scored(self) -> bool:
@@ -161,11 +176,11 @@ class AnswerWriter:
     def _take(self, answer: GrowingAnswer, place: int, logits: Float64s) -> None:
         """logits: of the token at this place."""
         if answer.start <= place < answer.end:
-            grammar = answer.grammar
-            open_logits = restrict(logits, grammar.allowed) if grammar else logits
-            answer.tokens.append(answer.sampling.choose(open_logits, place))
-            if grammar:
-                grammar.take(answer.tokens[place])
+            answer.tokens.append(_choose(answer, logits))
+            if answer.thought:
+                answer.thought.follow(answer.tokens)
+            if answer.grammar and place >= answer.text_start:
+                answer.grammar.take(answer.tokens[place])
         if answer.alternatives is not None and place < answer.end:
             logprobs = log_probabilities(logits, DECIMALS)
             tokens = answer.tokens[place], *likeliest(logits, answer.alternatives)
@@ -180,10 +195,12 @@ class AnswerWriter:
         is_whole = is_over or (answer.grammar is not None and answer.grammar.is_complete)
         is_end = is_whole or length == answer.end
         if answer.part:
-            text, calls = answer.part(answer.tokens[answer.start : length - is_over], is_end)
+            text, calls = answer.part(answer.tokens[answer.text_start : length - is_over], is_end)
         else:
             text, calls = self._decode(answer, length - is_over, is_end), []
-        answer.written += text[len(answer.written) :]
+        if answer.thought:
+            answer.thought.show(is_end)
+        answer.written += _after_thought(answer, text)[len(answer.written) :]
         shown, is_cut = cut_at_stop(answer.written, answer.stops, is_end)
         answer.text = (answer.echo or "") + shown
         if not (is_end or is_cut):
@@ -193,6 +210,7 @@ class AnswerWriter:
             "finish_reason": "stop" if is_whole or is_cut else "length",
             "input_tokens": answer.start,
             "output_tokens": length - answer.start,
+            **(answer.thought.output if answer.thought else {}),
         }
         if calls and not is_cut:
             answer.output["tool_calls"] = calls
@@ -200,14 +218,16 @@ class AnswerWriter:
         if answer.alternatives is not None:
             # A completion lists its end token: lm-eval drops the last entry, whatever it is.
             end = length - (is_over and answer.prompt_chars is None)
-            while is_cut and end > answer.start and self._decode(answer, end - 1).startswith(shown):
+            while is_cut and end > answer.text_start:
+                if not _after_thought(answer, self._decode(answer, end - 1)).startswith(shown):
+                    break
                 end -= 1
             answer.output["logprobs"] = answer.logprobs[: end - length or None]
 
     def _decode(self, answer: GrowingAnswer, end: int, is_end: bool = True) -> str:
         if answer.grammar:
-            return answer.grammar.decode(end - answer.start)
-        start = answer.start if answer.prompt_chars is None else 0
+            return answer.grammar.decode(end - answer.text_start)
+        start = answer.text_start if answer.prompt_chars is None else 0
         return self._coder.decode_more(answer.tokens[start:end], answer.prompt_chars or 0, is_end)
 
     def _describe(self, token: int, logprob: float | None) -> Json:
@@ -217,6 +237,21 @@ class AnswerWriter:
         except UnicodeDecodeError:
             text = "bytes:" + "".join(f"\\x{byte:02x}" for byte in spelled)
         return {"token": text, "bytes": list(spelled), "logprob": logprob}
+
+
+def _choose(answer: GrowingAnswer, logits: Float64s) -> int:
+    """The next token. Raises as `TokenSampling.adjust`."""
+    thought, sampling, tokens = answer.thought, answer.sampling, answer.tokens
+    if thought and (forced := thought.force(tokens)) is not None:
+        return forced
+    if answer.grammar:
+        allowed = answer.grammar.allowed
+        logits = restrict(logits, thought.widen(allowed) if thought else allowed)
+    return sampling.choose(sampling.adjust(logits, tokens), len(tokens))
+
+
+def _after_thought(answer: GrowingAnswer, text: str) -> str:
+    return answer.thought.trim(text) if answer.thought else text
 
 
 def cut_at_stop(text: str, stops: Sequence[str], is_end: bool) -> tuple[str, bool]:

@@ -4,7 +4,6 @@ import secrets
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
-from functools import cached_property
 from typing import TYPE_CHECKING, Final, cast
 
 import trio
@@ -12,20 +11,19 @@ import trio
 from compute.answers.api import (
     WRITING,
     EngineStep,
-    OpenedModel,
-    claimed_base,
+    asked_samplers,
     describe_narrowings,
+    in_version_4,
     is_transformer,
     kind_of,
     limit_question,
     oldest_question,
     require_skill,
     schemas_of,
-    skills_of,
     tools,
+    undisputable,
     without_offer,
 )
-from compute.answers.envelopes import fairness_remark
 from compute.answers.receipts import (
     AnswerReceipt,
     hash_steps,
@@ -34,33 +32,29 @@ from compute.answers.receipts import (
 )
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
 from compute.exact import transformer
-from compute.export.api import TrainedModel
 from compute.export.descriptions import full_name, metrics_of
-from compute.export.manifest import ModelManifest
 from compute.hub.acting.loop import ToolLoop, refuse_callers_tools
 from compute.hub.acting.toolbox import Toolbox
-from compute.hub.batching import Batcher, BatchLimits, OnPiece, naming_input
+from compute.hub.batching import Batcher, OnPiece, naming_input
 from compute.hub.cashier import Cashier
-from compute.hub.old_callers import check_addition, check_gguf
-from compute.hub.uploads import AgentImage, describe_image, too_large, with_pixels
+from compute.hub.old_callers import check_addition, check_gguf, too_old_for
+from compute.hub.served import ServedModel
+from compute.hub.uploads import describe_image, too_large, with_pixels
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving
-from p2p_aios.ledger.fairness.report import FairnessReport
 from p2p_aios.types.answers import (
     ANSWER_VERSION,
-    NO_CHAIN,
     AnswerClaim,
     ModelQuestion,
     Skill,
 )
 from p2p_aios.types.learning import METRIC_ONE
-from p2p_aios.types.pretrained import EmbeddingRule, PretrainedBase
-from p2p_aios.units import Amount, Cid, Hash, Height
+from p2p_aios.units import Amount, Height
 
 if TYPE_CHECKING:
     from compute.answers.chat import ChatSkill
@@ -74,92 +68,6 @@ READERS_MAX: Final = 2
 """Threads in which an agent reads schemas and tools. Its engines never wait for them."""
 TOOLS_VERSION: Final = 3
 """The first version of answers that has tools and schemas."""
-
-
-@dataclass(eq=False)
-class ServedModel:
-    """One version of an agent's model."""
-
-    model: TrainedModel | OpenedModel
-    manifest: ModelManifest | None
-    """Only a `TrainedModel` has one."""
-    report: FairnessReport | None
-    height: Height
-    """The last block at which it was seen to be the agent's model."""
-    proofs: bytes | None = None
-    """Those of its folder, if it comes from one."""
-    batcher: Batcher | None = None
-    """None until it runs."""
-    embedding: EmbeddingRule | None = None
-    batcher_v1: Batcher | None = None
-    """Of a pretrained model, for callers that can check only version 1 of the exact pass."""
-    registered_on: Hash = NO_CHAIN
-    """The chain of the agent that has brought it."""
-
-    @cached_property
-    def base(self) -> PretrainedBase | None:
-        """What its receipts call it, if it has no manifest."""
-        return claimed_base(self.model) if isinstance(self.model, OpenedModel) else None
-
-    @property
-    def arithmetic(self) -> int:
-        """The version of the exact pass in `batcher`, if it is a pretrained transformer."""
-        if isinstance(self.model, OpenedModel) and is_transformer(self.base):
-            return self.model.version
-        return transformer.VERSION
-
-    @property
-    def in_first_pass(self) -> OpenedModel | None:
-        """The model for `batcher_v1`, if there is one."""
-        model = self.model
-        if isinstance(model, OpenedModel) and is_transformer(self.base):
-            return replace(model, version=1) if model.oldest_version == 1 else None
-        return None
-
-    @property
-    def trained(self) -> TrainedModel:
-        assert isinstance(self.model, TrainedModel), "only a model with a manifest is asked this"
-        return self.model
-
-    @property
-    def chain(self) -> Hash:
-        return self.manifest.chain if self.manifest else self.registered_on
-
-    @property
-    def weights(self) -> Cid:
-        return (
-            cid_of(self.base.id) if self.base else require(self.manifest, "it is trained").best.cid
-        )
-
-    @cached_property
-    def skills(self) -> dict[Skill, ModelSkill]:
-        return skills_of(self.model)
-
-    @property
-    def first_skill(self) -> ModelSkill:
-        return next(iter(self.skills.values()))
-
-    @property
-    def image(self) -> AgentImage | None:
-        return getattr(self.first_skill, "image", None)
-
-    @property
-    def number(self) -> int | None:
-        return self.manifest.record.number if self.manifest and self.manifest.record else None
-
-    @property
-    def may_abstain(self) -> bool:
-        return self.base is not None or self.trained.threshold is None
-
-    @property
-    def limits(self) -> BatchLimits:
-        if self.base is not None:
-            return BatchLimits(8, 16) if self.first_skill.skill in WRITING else BatchLimits(16, 96)
-        return BatchLimits(*self.trained.traits.hub_limits)
-
-    @cached_property
-    def fairness(self) -> Json | None:
-        return fairness_remark(self.report)
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,6 +124,8 @@ class CallPayment:
     """The newest version of answers that the caller can check."""
     takes_gguf: bool = True
     """False if the caller says that it can check only an earlier exact pass."""
+    on_thought: OnPiece | None = None
+    """Gets the pieces of a chat's thought, which come before those of its text."""
 
 
 @dataclass(eq=False)
@@ -302,6 +212,8 @@ class HubAgent:
         questions: list[ModelQuestion] = []
         if payment.upload and not served.image:
             raise too_large()
+        if skill in WRITING and self._newest_version(payment) < 5:
+            own, inputs = served.skills_v4[skill], [self._for_4(it, payment) for it in inputs]
         if skill is Skill.CHAT and self.toolbox is not None:
             (chat,) = inputs
             with batcher.holding(1):
@@ -328,10 +240,13 @@ class HubAgent:
             async with self._charging(payment, len(inputs)):
                 if served.image:  # To decode is work, too, which only a payer may cause.
                     await read_all()
-                steps = await batcher.answer(questions, on_piece, payment.caller)
+                steps = await batcher.answer(
+                    questions, on_piece, payment.caller, payment.on_thought
+                )
                 answers = []
                 for given, input, asked, step in zip(inputs, read, questions, steps, strict=True):
-                    receipt = self._sign(served, height, payment.arithmetic, asked, input, step)
+                    oldest = _oldest(served, asked, input, step)
+                    receipt = self._sign(served, height, payment.arithmetic, oldest, input, step)
                     is_unused = skill is Skill.CHAT and tools.are_unused(given, input)
                     narrowed = await self._describe_narrowings(own, [receipt])
                     remarks = served.fairness, step.odd_values, is_unused, narrowed
@@ -379,21 +294,37 @@ class HubAgent:
         payment: CallPayment,
         on_piece: OnPiece | None,
     ) -> HubAnswer:
-        """A chat with its own tools. All steps have one seed, and one price."""
-        served, height, own = self.served, self.served.height, self.skill(Skill.CHAT)
+        """A chat with its own tools. All steps have one seed, one version, and one price."""
+        served, height, version = self.served, self.served.height, self._newest_version(payment)
+        own = (served.skills if version >= 5 else served.skills_v4)[Skill.CHAT]
         refuse_callers_tools(given)
         check_addition(payment.arithmetic, "tools")
-        chat = await self.read(own, without_offer(given))
+        chat = await self.read(
+            own, without_offer(toolbox.with_thinking(given) if version >= 5 else given)
+        )
         seeded = {"seed": self._question(served, Skill.CHAT, given, chat, payment).seed}
 
-        async def ask_model(arguments: Json, on_piece: OnPiece | None) -> AnswerReceipt:
+        async def ask_model(arguments: Json, is_streamed: bool) -> AnswerReceipt:
             read = await self.read(own, arguments)
             question = self._question(served, Skill.CHAT, seeded, read, payment)
-            (step,) = await batcher.answer([question], on_piece, payment.caller)
+            if loop.steps:
+                question = replace(question, version=loop.steps[0].receipt.claim.rules)
+            to_text, to_thought = (on_piece, payment.on_thought) if is_streamed else (None, None)
+            (step,) = await batcher.answer([question], to_text, payment.caller, to_thought)
+            if not loop.steps:
+                question = _oldest(served, question, read, step)
             return self._sign(served, height, payment.arithmetic, question, read, step)
 
         knows_tools = cast("ChatSkill", own).knows_tools
-        loop = ToolLoop(toolbox, ask_model, knows_tools, payment.depth, on_piece)
+        loop = ToolLoop(
+            toolbox,
+            ask_model,
+            knows_tools,
+            payment.depth,
+            payment.answers,
+            on_piece,
+            payment.on_thought,
+        )
         refusal = None
         async with self._charging(payment, 1):
             try:
@@ -431,6 +362,18 @@ class HubAgent:
         narrowings = await trio.to_thread.run_sync(find, version, *chats, limiter=self._readers)
         return describe_narrowings(narrowings, *(own.output for own in receipts))
 
+    def _newest_version(self, payment: CallPayment) -> int:
+        """Of answers, which the caller can check, and its chain can judge if it has a bond."""
+        version = TOOLS_VERSION if payment.arithmetic == 1 else payment.answers
+        return min(version, self.disputable) if self.entry and self.entry.bond else version
+
+    def _for_4(self, given: Json, payment: CallPayment) -> Json:
+        """Where version 5 cannot be used, a wish to think is passed over, as it was before."""
+        for name in asked_samplers(given):
+            is_held_back = payment.arithmetic > 1 and payment.answers >= 5
+            raise undisputable(f"`{name}`", 5) if is_held_back else too_old_for(f"`{name}`")
+        return in_version_4(given)
+
     async def _read_chat(self, skill: ModelSkill, given: Json, payment: CallPayment) -> Json:
         """Where version 3 cannot be used, tools that the model need not call are left out."""
         is_optional = given.get("tool_choice") in (None, "auto", "none")
@@ -467,8 +410,6 @@ class HubAgent:
         step: EngineStep,
     ) -> AnswerReceipt:
         manifest, output = served.manifest, require(step.output, "a last step has an output")
-        skill = served.skills[question.skill]
-        question = oldest_question(question, input, output, served.base is not None, skill)
         claim = AnswerClaim(
             version=1,
             name=self.name,
@@ -490,3 +431,10 @@ class HubAgent:
             arithmetic=arithmetic if is_transformer(served.base) else 1,
         )
         return AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
+
+
+def _oldest(
+    served: ServedModel, asked: ModelQuestion, input: Json, step: EngineStep
+) -> ModelQuestion:
+    output, skill = require(step.output, "a last step has an output"), served.skills[asked.skill]
+    return oldest_question(asked, input, output, served.base is not None, skill)

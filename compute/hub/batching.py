@@ -25,6 +25,25 @@ OnPiece = Callable[[str], Awaitable[None]]
 log = logging.getLogger(__name__)
 
 
+@dataclass(slots=True)
+class _PieceStream:
+    """Tells each piece of a text once, also if another engine has to write it again."""
+
+    on_piece: OnPiece | None
+    written: str = ""
+    told: str = ""
+
+    async def add(self, piece: str, is_last: bool) -> None:
+        """Raises Unavailable(`agent_failed`)."""
+        self.written = text = self.written + piece
+        if not (text.startswith(self.told) or (self.told.startswith(text) and not is_last)):
+            # The engine before had damaged weights, and what it has written is out.
+            raise Unavailable("agent_failed", "the model has failed", Trait.AGAIN)
+        if self.on_piece is not None and len(text) > len(self.told):
+            await self.on_piece(text[len(self.told) :])
+            self.told = text
+
+
 class Stepper(Protocol):
     """An `Engine`, or what stands for one on another machine."""
 
@@ -120,11 +139,13 @@ class Batcher:
         questions: Sequence[ModelQuestion],
         on_piece: OnPiece | None = None,
         caller: bytes | None = None,
+        on_thought: OnPiece | None = None,
     ) -> list[EngineStep]:
         """The last step of each. If this is cancelled, their work stops after the current step.
 
         Many questions queue a batch at a time, so other calls come between them.
-        on_piece: for a single question. caller: for whom attention caches are kept and used.
+        on_piece, on_thought: for a single question.
+        caller: for whom attention caches are kept and used.
         Raises Unavailable(`agent_failed`), and Invalid for the first unfit question.
         """
         last: list[EngineStep] = []
@@ -134,7 +155,7 @@ class Batcher:
             try:
                 for ticket, steps in queued:
                     with naming_input(len(last), len(questions)):
-                        last.append(await self._follow(ticket, steps, on_piece))
+                        last.append(await self._follow(ticket, steps, on_piece, on_thought))
             finally:
                 for ticket, _ in queued:
                     ticket.is_gone = True
@@ -152,24 +173,21 @@ class Batcher:
         self._idle.unpark_all()
         return ticket, receive
 
-    async def _follow(self, ticket: _Ticket, steps: Any, on_piece: OnPiece | None) -> EngineStep:
-        tries, text, told = 1, "", ""
+    async def _follow(
+        self, ticket: _Ticket, steps: Any, on_piece: OnPiece | None, on_thought: OnPiece | None
+    ) -> EngineStep:
+        tries, thought, text = 1, _PieceStream(on_thought), _PieceStream(on_piece)
         while True:
             step: EngineStep | None = await steps.receive()
             if step is None:
                 if (tries := tries + 1) > TRIES_MAX:
                     raise Unavailable("agent_failed", "the model has failed", Trait.AGAIN)
-                text, ticket.home = "", None
+                thought.written, text.written, ticket.home = "", "", None
                 self._waiting.appendleft(ticket)
                 self._idle.unpark_all()
                 continue
-            text += step.require().piece
-            if not (text.startswith(told) or (told.startswith(text) and step.digest is None)):
-                # The engine before had damaged weights, and what it has written is out.
-                raise Unavailable("agent_failed", "the model has failed", Trait.AGAIN)
-            if on_piece is not None and len(text) > len(told):
-                await on_piece(text[len(told) :])
-                told = text
+            await thought.add(step.require().thought, step.digest is not None)
+            await text.add(step.piece, step.digest is not None)
             if step.digest is not None:
                 return step
 

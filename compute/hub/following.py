@@ -22,8 +22,9 @@ from compute.export.api import inherited_rule, load_model
 from compute.export.chain_api import check_proofs, read_proofs
 from compute.export.manifest import ModelSource
 from compute.export.record_proofs import PROOFS_BYTES_MAX
-from compute.hub.agents import HubAgent, ServedModel
+from compute.hub.agents import HubAgent
 from compute.hub.cashier import Cashier
+from compute.hub.served import ServedModel
 from compute.planning.api import OnWarning
 from compute.sdk.agents import listing_of, name_after
 from compute.sdk.brought_agents import find_brought

@@ -17,13 +17,14 @@ from compute.answers.api import WRITING, Engine
 from compute.hub.access import ApiKey, HubAccess, parse_origin
 from compute.hub.acting.file import ListedTools
 from compute.hub.acting.opening import open_toolboxes
-from compute.hub.agents import HubAgent, ServedModel
+from compute.hub.agents import HubAgent
 from compute.hub.batching import Batcher, LazyEngine
 from compute.hub.following import AgentFollower, keeping_vouchers
 from compute.hub.hub import Hub
 from compute.hub.protocols import a2a, completions, mcp, native, rerank, responses
 from compute.hub.protocols.http import BODY_BYTES_MAX, refuse_route
 from compute.hub.replicas import open_replica
+from compute.hub.served import ServedModel
 from compute.hub.strangers import warn_of_strangers
 from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import AiosError, Invalid

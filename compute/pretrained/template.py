@@ -32,10 +32,16 @@ class ChatTemplate:
     """Of special tokens, by their role, such as `bos_token`."""
     skips_thinking: bool = False
     """Whether a template that has the switch `enable_thinking` is told to turn it off."""
+    asks_thinking: bool = False
+    """Whether it is told to turn it on. With neither, it follows its own default."""
     tool_source: str = ""
     """The template named `tool_use`, which writes the chats that have tools or calls."""
     is_sealed: bool = False
     """Whether it is a stranger's (`sealing`)."""
+
+    @property
+    def has_switch(self) -> bool:
+        return "enable_thinking" in self.source + self.tool_source
 
     def check(self) -> None:
         """Raises Invalid(`chat_template_missing`)."""
@@ -62,8 +68,8 @@ class ChatTemplate:
         source = self.source
         if tools or (self.tool_source and any("tool_calls" in own for own in messages)):
             source, values["tools"] = self.tool_source or source, tools
-        if self.skips_thinking:
-            values["enable_thinking"] = False
+        if self.skips_thinking or self.asks_thinking:
+            values["enable_thinking"] = self.asks_thinking
         asked = Rendering(source, self.names, values, self.is_sealed)
         return render_here(asked) if is_limited() else _RENDERER.render(asked)
 

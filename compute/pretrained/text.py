@@ -2,7 +2,8 @@
 
 The name of a special token in a message, such as `<|im_end|>`, stays text. So a message cannot
 bring the tokens that begin one of another role. The prompt of a completion has no roles, and may
-name special tokens. The text of an encoder may do so with `reads_names`.
+name special tokens. The text of an encoder may do so with `reads_names`. An earlier answer may keep
+the marks of its thought, so that the template can find that and leave it out.
 """
 
 import re
@@ -34,7 +35,15 @@ from compute.pretrained.template import (
     read_source,
     read_template,
 )
-from compute.pretrained.thoughts import THOUGHT, THOUGHT_TAG, describe_dropped, has_thought
+from compute.pretrained.thoughts import (
+    THOUGHT,
+    THOUGHT_TAGS,
+    Thinking,
+    ThoughtMarks,
+    describe_dropped,
+    find_thought_marks,
+    has_thought,
+)
 from compute.pretrained.tokenizer_settings import apply_settings, read_cut_side, with_added_tokens
 from compute.pretrained.wordpiece import VOCABULARY, read_wordpiece
 from p2p_aios.errors import Invalid
@@ -56,9 +65,9 @@ _NAMES_NOTE: Final = (
     "some texts have the name of a special token of the model; it is read as plain text here, "
     "but transformers reads it as that token"
 )
-_NEVER_THINKING: Final = ("qwen3",)
-"""Types of models that answer at once in every chat. Others keep their default in plain chats,
-because receipts of AIOS 0.13 depend on it."""
+_THINKING_UNASKED: Final = ("llama", "qwen2")
+"""Types of models whose switch keeps its default in plain chats, because receipts of AIOS 0.13
+depend on it. That of all others is off, unless a chat turns it on."""
 
 
 class TextCoder:
@@ -109,7 +118,8 @@ class TextCoder:
     def _prepare_chats(self, model_type: object, special: Collection[int]) -> None:
         """Choose the templates, and find what messages must not bring into them."""
         self._direct_template = replace(self._template, skips_thinking=True)
-        if model_type in _NEVER_THINKING:
+        is_switched_off = self._template.has_switch and model_type not in _THINKING_UNASKED
+        if is_switched_off or model_type == "qwen3":  # Its fine-tunings depend on that.
             self._template = self._direct_template
         self.has_template = bool(self._template.source)
         self.marks = self._marks(special)
@@ -209,25 +219,50 @@ class TextCoder:
         """Raises Invalid(`chat_template_missing`)."""
         self._template.check()
 
-    def encode_chat(self, messages: Sequence[ChatMessage]) -> list[int]:
+    def encode_chat(
+        self, messages: Sequence[ChatMessage], thinking: Thinking | None = None
+    ) -> list[int]:
         """The tokens after which the assistant answers.
 
+        thinking: None reads earlier thoughts as plain text, as before version 5 of answers.
         Raises Invalid: `text_malformed`, `chat_malformed`, `chat_template_missing`.
         """
         _check_chat(messages)
-        return self._encode_rendered(self._template.render(list(map(self._protect, messages))))
+        turns = self._with_thoughts(messages, list(map(self._protect, messages)), thinking)
+        return self._encode_rendered(self._switch(self._template, thinking).render(turns))
 
     def encode_tool_chat(
-        self, messages: list[dict[str, Any]], tools: list[dict[str, Any]]
+        self,
+        messages: list[dict[str, Any]],
+        tools: list[dict[str, Any]],
+        thinking: Thinking | None = None,
     ) -> list[int]:
-        """The tokens after which the assistant answers at once, without thinking.
+        """The tokens after which the assistant answers, by default without thinking.
 
         messages, tools: as transformers takes them. Raises as `encode_chat`.
         """
-        broken = self._break_names(messages)
-        return self._encode_rendered(
-            self._direct_template.render(broken, tools=self._break_names(tools))
-        )
+        turns = self._with_thoughts(messages, self._break_names(messages), thinking)
+        template = self._switch(self._direct_template, thinking)
+        return self._encode_rendered(template.render(turns, tools=self._break_names(tools)))
+
+    def _switch(self, template: ChatTemplate, thinking: Thinking | None) -> ChatTemplate:
+        return thinking.switch(template) if thinking and self.thought_marks else template
+
+    def _with_thoughts(
+        self, given: Sequence[ChatMessage], turns: list[dict[str, Any]], thinking: Thinking | None
+    ) -> list[dict[str, Any]]:
+        """turns: the given messages without any marks. Answers get their thoughts back."""
+        for message, turn in zip(given, turns, strict=True):
+            if thinking and (marks := self.thought_marks) and message["role"] == "assistant":
+                turn["content"] = self._break_others(message["content"], marks.names)
+                if thought := message.get(THOUGHT):
+                    turn[THOUGHT] = self._break_names(thought)
+        return turns
+
+    @cached_property
+    def thought_marks(self) -> ThoughtMarks | None:
+        """None if the model does not think."""
+        return find_thought_marks(self._template, self.added_tokens)
 
     @cached_property
     def call_syntax(self) -> CallSyntax | None:
@@ -283,13 +318,12 @@ class TextCoder:
         role, content = message["role"], message["content"]
         if not (keeps_thoughts and has_thought(message)):
             return {"role": role, "content": self._break_names(content)}
-        content = self._first_of_name.sub(self._break_unless_tag, content)
+        content = self._break_others(content, THOUGHT_TAGS)
         thought = {THOUGHT: self._break_names(message[THOUGHT])} if message.get(THOUGHT) else {}
         return {"role": role, "content": content, **thought}
 
-    @staticmethod
-    def _break_unless_tag(first: re.Match[str]) -> str:
-        return first[0] if THOUGHT_TAG.fullmatch(first[1]) else first[0] + BREAK
+    def _break_others(self, text: str, kept: Collection[str]) -> str:
+        return self._first_of_name.sub(lambda at: at[0] + ("" if at[1] in kept else BREAK), text)
 
     def _break_names(self, value: Any) -> Any:
         """A JSON value, with a break in each name of a mark that its texts and keys have."""

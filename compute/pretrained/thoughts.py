@@ -1,19 +1,82 @@
-"""The thoughts in a chat to learn from, and what a template leaves out of such a chat."""
+"""How a model marks its thoughts, and what a template leaves out of a chat to learn from."""
 
-import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
 from compute.pretrained.template import ChatMessage, ChatTemplate
+from p2p_aios.errors import Invalid
 
 THOUGHT: Final = "reasoning_content"
 """The key of a thought that stands beside its answer."""
-THOUGHT_TAG: Final = re.compile("</?think>")
 _END: Final = "</think>"
+THOUGHT_TAGS: Final = ("<think>", _END)
+"""Those of a chat to learn from."""
+_STYLES: Final = (
+    (*THOUGHT_TAGS, ""),
+    ("<|channel>", "<channel|>", "thought\n"),
+    ("[THINK]", "[/THINK]", ""),
+    ("<seed:think>", "</seed:think>", ""),
+)
+"""The opening, the closing and the label. Receipts of version 5 depend on this list."""
+
+
+@dataclass(frozen=True, slots=True)
+class Thinking:
+    """How a model that can think is asked to. Raises Invalid(`sampling_malformed`)."""
+
+    is_on: bool | None = None
+    """None: it thinks if it has a budget, or if its template has no switch."""
+    budget: int | None = None
+    """After so many tokens, its thought is ended for it."""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.is_on, bool | None):
+            raise Invalid("sampling_malformed", "is_on must be True, False or None")
+        if self.budget is not None and (type(self.budget) is not int or self.budget < 0):
+            raise Invalid("sampling_malformed", "the budget of a thought must be an int from 0 on")
+
+    @property
+    def is_asked(self) -> bool:
+        return bool(self.budget) if self.is_on is None else self.is_on
+
+    def switch(self, template: ChatTemplate) -> ChatTemplate:
+        if self.is_on is None and not self.is_asked:
+            return template
+        return replace(template, skips_thinking=not self.is_asked, asks_thinking=self.is_asked)
+
+
+@dataclass(frozen=True, slots=True)
+class ThoughtMarks:
+    """The tokens around a thought."""
+
+    opening: int
+    closing: int
+    label: str
+    """What the model writes between the opening and the thought itself."""
+    names: Sequence[str]
+    has_switch: bool
+    """Whether its template reads `enable_thinking`."""
+
+
+def find_thought_marks(template: ChatTemplate, added: Mapping[int, str]) -> ThoughtMarks | None:
+    """The marks that the vocabulary has as tokens, if the template names one of them."""
+    numbers = {name: number for number, name in added.items()}
+    source = template.source + template.tool_source
+    for opening, closing, label in _STYLES:
+        if {opening, closing} <= numbers.keys() and (opening in source or closing in source):
+            tokens = numbers[opening], numbers[closing]
+            return ThoughtMarks(*tokens, label, (opening, closing), template.has_switch)
+    return None
+
+
+def may_have_mark(text: str) -> bool:
+    """Whether the text has the mark of a thought of any model."""
+    return any(opening in text or closing in text for opening, closing, _ in _STYLES)
 
 
 def has_thought(message: ChatMessage) -> bool:
-    is_tagged = THOUGHT_TAG.search(message["content"]) is not None
+    is_tagged = any(tag in message["content"] for tag in THOUGHT_TAGS)
     return message["role"] == "assistant" and (is_tagged or bool(message.get(THOUGHT)))
 
 

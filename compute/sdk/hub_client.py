@@ -18,11 +18,17 @@ from compute.answers.api import (
     DEFAULT_OPTIONS,
     DEPTH_HEADER,
     OFFERING,
+    SAMPLERS,
+    THOUGHT,
     asked_input,
     find_breaks,
     pixel_arguments,
+    read_samplers,
     read_schema,
+    read_thinking,
+    split_thought,
     tools,
+    without_thinking,
 )
 from compute.answers.envelopes import compare_envelope
 from compute.answers.receipts import (
@@ -65,6 +71,8 @@ _ABSENT: Final[Json] = {
     "echo": False,
 }
 """What it means if the input of a language model lacks these. A hub may not add or drop them."""
+_Listeners = dict[str, Callable[[str], None] | None]
+"""By the field that has their pieces in the events of a stream. Empty without a stream."""
 FindPurse = Callable[[int], Awaitable[VoucherPurse]]
 """Gets the number of the agent that wants to be paid."""
 
@@ -96,7 +104,8 @@ class HubClient:
         answers: int = ANSWER_VERSION,
     ) -> None:
         """depth: for a hub whose agent asks: through how many agents the question has come.
-        bytes_max: of an answer. answers: with 3, AIOS 0.13.1 can check the receipts.
+        bytes_max: of an answer. answers: with 3, AIOS 0.13.1 can check the receipts, and with 4,
+        AIOS 0.14.0.
 
         Raises Invalid: `url_malformed`, `token_malformed`; and as `httpx_options`.
         """
@@ -190,17 +199,20 @@ class HubClient:
         on_text: Callable[[str], None] | None = None,
         purse: VoucherPurse | FindPurse | None = None,
         writes_off: bool = False,
+        on_thought: Callable[[str], None] | None = None,
     ) -> HubReply:
         """message: what a person would type. arguments: by the skill's schema; they go first.
-        on_text: gets the pieces of a chat. writes_off: pay on, although an answer is missing.
+        on_text, on_thought: get the pieces of a chat's text, and of the thought before it.
+        writes_off: pay on, although an answer is missing.
 
         Raises Invalid: `payment_required`, `payment_unanswered`.
         """
         fields = {"message": message, "arguments": arguments, "skill": skill}
-        body = _encode(fields | {"stream": on_text is not None})
+        listeners = {"piece": on_text, THOUGHT: on_thought} if on_text or on_thought else {}
+        body = _encode(fields | {"stream": bool(listeners)})
         if not isinstance(purse, VoucherPurse):
             try:
-                return await self._call(name, body, on_text, {})
+                return await self._call(name, body, listeners, {})
             except Invalid as fault:
                 payee = payee_of(fault.details.get("required"))
                 if purse is None or payee is None:
@@ -209,21 +221,21 @@ class HubClient:
         if purse.agent.spec.name != name:
             raise _faulty(f"it wants the voucher of agent {purse.agent.number}, which is another")
         try:
-            return await self._pay(name, body, on_text, purse)
+            return await self._pay(name, body, listeners, purse)
         except Invalid as fault:
             if (spent := purse.find_spent(fault.details.get("required", {}))) is None:
                 raise
         if not writes_off:
             raise purse.unanswered(spent)
         purse.write_off(spent)
-        return await self._pay(name, body, on_text, purse)
+        return await self._pay(name, body, listeners, purse)
 
     async def _pay(
-        self, name: str, body: bytes, on_text: Callable[[str], None] | None, purse: VoucherPurse
+        self, name: str, body: bytes, listeners: _Listeners, purse: VoucherPurse
     ) -> HubReply:
         async with purse.paying() as payment:
             answer = await self._call(
-                name, body, on_text, {SIGNATURE_HEADER: encode_header(payment)}
+                name, body, listeners, {SIGNATURE_HEADER: encode_header(payment)}
             )
             signed, agent = answer.receipt.signed, purse.agent
             own = (purse.chain, agent.spec.public_key, agent.number)
@@ -232,14 +244,16 @@ class HubClient:
             return answer
 
     async def _call(
-        self, name: str, body: bytes, on_text: Callable[[str], None] | None, headers: dict[str, str]
+        self, name: str, body: bytes, listeners: _Listeners, headers: dict[str, str]
     ) -> HubReply:
-        pieces: list[str] = []
+        pieces: dict[str, list[str]] = {key: [] for key in listeners}
 
-        def tell(piece: str) -> None:
-            pieces.append(piece)
-            if on_text is not None:
-                on_text(piece)
+        def tell(event: Json) -> None:
+            for key, listener in listeners.items():
+                if (piece := event.get(key)) and isinstance(piece, str):
+                    pieces[key].append(piece)
+                    if listener is not None:
+                        listener(piece)
 
         headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.GGUF_VERSION)}
         headers[ANSWERS_HEADER] = str(self._answers)
@@ -248,12 +262,13 @@ class HubClient:
         async with self._open(
             "POST", _path_of(name), content=body, headers=headers, timeout=timeout
         ) as response:
-            last = await self._read(response, None if on_text is None else tell)
+            last = await self._read(response, tell if listeners else None)
         result = _parse(last)
         if "error" in result:
             raise _fault_in(result, 503, {})
         receipt = _signed_in(result)
-        if on_text is not None and "".join(pieces) != receipt.output.get("text", ""):
+        signed = {"piece": receipt.output.get("text", ""), THOUGHT: receipt.output.get(THOUGHT, "")}
+        if any("".join(told) != signed[key] for key, told in pieces.items()):
             raise _faulty("the text that it has streamed is not the one that it has signed")
         _check_question(receipt, name, parse_object(body, "the question"))
         fairness, odd = result.get("fairness"), result.get("odd_values")
@@ -277,20 +292,19 @@ class HubClient:
             raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
 
     async def _read(
-        self, response: httpx.Response, on_text: Callable[[str], None] | None = None
+        self, response: httpx.Response, on_event: Callable[[Json], None] | None = None
     ) -> bytes:
-        """The body, or with `on_text` the last of its events."""
+        """The body, or with `on_event` the last of its events."""
         rest, last, size = bytearray(), b"", 0
         async for part in response.aiter_raw():
             rest += part
             if (size := size + len(part)) > self._bytes_max:
                 raise _faulty("its answer is too long")
-            if on_text is not None and b"\n" in part:
+            if on_event is not None and b"\n" in part:
                 *lines, rest = rest.split(b"\n")
                 for line in filter(None, lines):
                     last = bytes(line.removeprefix(b"data: "))
-                    if isinstance(piece := _parse(last).get("piece"), str):
-                        on_text(piece)
+                    on_event(_parse(last))
         return last or bytes(rest)
 
 
@@ -344,13 +358,18 @@ def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
                 return False
     given |= asked["arguments"] or {}
     given = {name: value for name, value in given.items() if value is not None}
-    if skill is Skill.CHAT:
-        try:
+    try:
+        if skill is Skill.CHAT:
             if not _keeps_offer(receipt, given):
                 return False
-            given = _as_read(given)
-        except Invalid:
-            return False
+            given = _as_read(given, input)
+        if skill in (Skill.CHAT, Skill.COMPLETE):
+            signed = {name: input[name] for name in SAMPLERS if name in input}
+            if canonical(read_samplers(given)) != canonical(signed):
+                return False
+            given = {name: value for name, value in given.items() if name not in SAMPLERS}
+    except Invalid:
+        return False
     if skill in (Skill.CHAT, Skill.COMPLETE, Skill.EMBED):
         input, given = _ABSENT | input, _ABSENT | given
     given = DEFAULT_OPTIONS.get(skill, {}) | given
@@ -368,16 +387,23 @@ def _keeps_offer(receipt: AnswerReceipt, chat: Json) -> bool:
     return tools.read_choice(chat) in ("auto", "none") and "tool_calls" not in receipt.output
 
 
-def _as_read(chat: Json) -> Json:
-    """Without its tools, in the form that a receipt has."""
-    read = {name: value for name, value in chat.items() if name not in OFFERING}
+def _as_read(chat: Json, input: Json) -> Json:
+    """Without its tools, in the form that a receipt has. input: that of the receipt."""
+    read = {name: value for name, value in without_thinking(chat).items() if name not in OFFERING}
     if "schema" in chat:
         read["schema"] = read_schema(chat["schema"], "schema")
     read["messages"] = [
         tools.read_tool_message(message) if tools.is_about_tools(message) else message
-        for message in chat.get("messages", ())
+        for message in read.get("messages", ())
     ]
-    return read
+    if input == without_thinking(input):  # An agent that cannot think leaves all that out.
+        return read
+    thoughts = (split_thought(message)[1] for message in chat.get("messages", ()))
+    read["messages"] = [
+        message | {THOUGHT: thought} if thought else message
+        for message, thought in zip(read["messages"], thoughts, strict=True)
+    ]
+    return read | read_thinking(chat)
 
 
 def _parse(body: bytes) -> Json:

@@ -4,13 +4,15 @@ import os
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from hashlib import sha256
+from math import inf
 from operator import index
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, cast
 
 from compute.answers.drafts.api import Speculator, open_draft, open_drafters
+from compute.answers.thinking import GrowingThought, begin_thought
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import Float64s
 from compute.exact.transformer import VERSION
@@ -24,6 +26,7 @@ from compute.pretrained.api import (
     CheckModel,
     OnStep,
     Pretrained,
+    Thinking,
     check_decoder,
     check_encoder,
     check_use,
@@ -43,10 +46,20 @@ from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 if TYPE_CHECKING:
     from compute.export.api import TrainedModel
 
-__all__ = ["Assistant", "ChatAnswer", "Embedder", "Pretrained", "TokenSampling", "open_pretrained"]
+__all__ = [
+    "Assistant",
+    "ChatAnswer",
+    "Embedder",
+    "Pretrained",
+    "Thinking",
+    "TokenSampling",
+    "open_pretrained",
+]
 
 GREEDY: Final = TokenSampling()
+AS_USUAL: Final = Thinking()
 ANSWER_TOKENS: Final = 256
+_FIRST_SAMPLING: Final = ("temperature", "top_p", "seed")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +77,21 @@ class ChatAnswer:
     """With the one that ends the answer."""
     digest: str
     """SHA-256 of all logits from which the tokens were chosen."""
+    reasoning_content: str = ""
+    """The thought before the text."""
+    thinking: Thinking | None = None
+    """How it was asked for. None if the model cannot think, or if AIOS 0.14.0 has answered."""
+
+    def as_json(self) -> dict[str, object]:
+        """The fields of `aios model chat --json`. It has the newer ones only if they are in use."""
+        fields, sampling = asdict(self), self.sampling
+        fields["sampling"] = {name: getattr(sampling, name) for name in _FIRST_SAMPLING}
+        fields["sampling"] |= sampling.added
+        if biases := sampling.logit_bias:  # JSON has no infinity.
+            fields["sampling"]["logit_bias"] = [[n, False if b == -inf else b] for n, b in biases]
+        if self.thinking is None:
+            del fields["reasoning_content"], fields["thinking"]
+        return fields
 
     @classmethod
     def from_json(cls, text: str) -> "ChatAnswer":
@@ -71,8 +99,12 @@ class ChatAnswer:
         try:
             fields = parse_json(text, float)
             tokens = {name: tuple(map(index, fields[name])) for name in ("prompt", "tokens")}
-            return cls(**fields | tokens | {"sampling": TokenSampling(**fields["sampling"])})
-        except (FileMalformed, TypeError, KeyError):
+            pairs = fields["sampling"].get("logit_bias", ())
+            biases = tuple((token, -inf if bias is False else bias) for token, bias in pairs)
+            sampling = TokenSampling(**fields["sampling"] | {"logit_bias": biases})
+            thinking = fields.get("thinking") and Thinking(**fields["thinking"])
+            return cls(**fields | tokens | {"sampling": sampling, "thinking": thinking})
+        except (FileMalformed, TypeError, KeyError, ValueError, AttributeError):
             raise Invalid(
                 "chat_malformed", "this is no answer of `aios model chat --json`"
             ) from None
@@ -167,8 +199,12 @@ class Assistant:
         sampling: TokenSampling = GREEDY,
         tokens_max: int = ANSWER_TOKENS,
         on_text: Callable[[str], None] = lambda _: None,
+        *,
+        thinking: Thinking = AS_USUAL,
+        on_thought: Callable[[str], None] = lambda _: None,
     ) -> ChatAnswer:
-        """on_text: gets each new piece of the text.
+        """on_text, on_thought: get each new piece of the text, and of the thought before it.
+        tokens_max: of both together. thinking: a model that cannot think passes it over.
 
         Raises Invalid: `chat_malformed`, `text_malformed`, `chat_template_missing`,
         `context_exceeded`, `sampling_malformed`, `pretrained_malformed`. After
@@ -177,22 +213,13 @@ class Assistant:
         if tokens_max < 1:
             raise Invalid("sampling_malformed", "an answer needs at least one token")
         coder = self.pretrained.coder
-        prompt = coder.encode_chat(messages)
-        chosen: list[ChosenToken] = []
-
-        def tokens() -> Iterator[int]:
-            for step in self._speculator.generate(prompt, sampling, self._cache, tokens_max):
-                chosen.append(step)
-                if step.token in coder.stops:
-                    return
-                yield step.token
-
-        text = ""
+        asked = thinking if coder.thought_marks else None
+        prompt = coder.encode_chat(messages, asked)
+        thought = begin_thought(coder, prompt, asked)
+        force = thought.force if thought else None
+        chosen = self._speculator.generate(prompt, sampling, self._cache, tokens_max, force)
         with self._guarding():
-            for piece in coder.decode_pieces(tokens()):
-                on_text(piece)
-                text += piece
-        return self._answer_of(text, sampling, prompt, chosen)
+            return self._read(prompt, sampling, asked, chosen, on_text, on_thought)
 
     def check(self, messages: Sequence[ChatMessage], answer: ChatAnswer) -> bool:
         """Whether all of this answer is what the model says to these messages. It takes one pass.
@@ -210,15 +237,15 @@ class Assistant:
                 self._others[wanted] = Assistant(base, arithmetic=answer.arithmetic)
             return self._others[wanted].check(messages, answer)
         coder, tokens = self.pretrained.coder, answer.tokens
-        prompt = coder.encode_chat(messages)
+        prompt = coder.encode_chat(messages, answer.thinking)
+        thought = begin_thought(coder, prompt, answer.thinking)
+        force = thought.force if thought else None
         with self._guarding():
             try:
-                chosen = repeat(self._decoder, prompt, tokens, answer.sampling)
+                chosen = repeat(self._decoder, prompt, tokens, answer.sampling, force)
             except Invalid:
                 return False
-        text = "".join(coder.decode_pieces(token for token in tokens if token not in coder.stops))
-        is_one_answer = coder.stops.isdisjoint(tokens[:-1])
-        return is_one_answer and answer == self._answer_of(text, answer.sampling, prompt, chosen)
+        return answer == self._read(prompt, answer.sampling, answer.thinking, chosen)
 
     def _load(self, on_progress: OnStep = quietly) -> None:
         decoder = load_shared(self.pretrained, self._arithmetic, on_progress)
@@ -241,18 +268,53 @@ class Assistant:
                 self._load()
             raise
 
-    def _answer_of(
-        self, text: str, sampling: TokenSampling, prompt: list[int], chosen: list[ChosenToken]
+    def _read(
+        self,
+        prompt: list[int],
+        sampling: TokenSampling,
+        thinking: Thinking | None,
+        steps: Iterable[ChosenToken],
+        on_text: Callable[[str], None] = lambda _: None,
+        on_thought: Callable[[str], None] = lambda _: None,
     ) -> ChatAnswer:
+        """Make the answer of these tokens, up to the first one that ends it."""
+        coder, tokens, chosen = self.pretrained.coder, list(prompt), list[ChosenToken]()
+        thought = begin_thought(coder, prompt, thinking)
+
+        def tell(thought: GrowingThought, is_end: bool) -> None:
+            thought.follow(tokens)
+            if piece := thought.show(is_end):
+                on_thought(piece)
+
+        def text_tokens() -> Iterator[int]:
+            for step in steps:
+                chosen.append(step)
+                if step.token in coder.stops:
+                    break
+                tokens.append(step.token)
+                if thought:
+                    tell(thought, is_end=False)
+                if not thought or thought.end < len(tokens):
+                    yield step.token
+            if thought:
+                tell(thought, is_end=True)
+
+        text = ""
+        for decoded in coder.decode_pieces(text_tokens()):
+            if piece := thought.trim(decoded) if thought and not text else decoded:
+                on_text(piece)
+                text += piece
         return ChatAnswer(
             text,
-            chosen[-1].token in self.pretrained.coder.stops,
+            chosen[-1].token in coder.stops,
             self._id,
             self._arithmetic,
             sampling,
             tuple(prompt),
             tuple(step.token for step in chosen),
             chosen[-1].digest.hex(),
+            thought.text if thought else "",
+            thinking,
         )
 
 

@@ -63,10 +63,10 @@ def warn(*lines: str) -> None:
     say(*lines, is_aside=True)
 
 
-def say_piece(text: str) -> None:
+def say_piece(text: str, *, is_aside: bool = False) -> None:
     """Print a piece of a text that grows, with its line feeds and tabs. `say()` ends it."""
     shown = re.sub(r"[^\n\t]+", lambda part: escape(part[0]), text)
-    print(shown, end="", flush=True)
+    print(shown, end="", flush=True, file=sys.stderr if is_aside else None)
 
 
 def json_line(value: Any, **style: Any) -> str:

@@ -8,9 +8,10 @@ import pytest
 
 from compute.exact.transformer.decoder import Decoder
 from compute.sdk.pretrained import Assistant, ChatAnswer, TokenSampling, open_pretrained
-from p2p_aios.cli.model import pretrained
+from p2p_aios.cli.shell import display
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from tests.compute.pretrained.tiny import BERT, write_pretrained
+from tests.hub.thinkers import SWITCHED, write_thinker
 
 pytestmark = pytest.mark.xdist_group("numba")
 DRAWN = ("--temperature", "3", "--seed", "4", "--max-tokens")
@@ -43,9 +44,26 @@ def test_each_line_goes_on_with_the_chat(run, folder, monkeypatch, lines):
             ChatAnswer.from_json(wrong)
 
 
+def test_a_thought_stays_out_of_the_output_and_of_the_next_prompt(run, tmp_path, monkeypatch):
+    thinker = str(write_thinker(tmp_path / "thinker", SWITCHED))
+    ran = run("model", "chat", thinker, "-m", "?", "--think")
+    assert (ran.out, ran.err.split()[-1]) == ("true\n", "Hm")
+    type_in(monkeypatch, b"?\n?\n")
+    ran = run(
+        "model", "chat", thinker, "--reasoning-budget", "1", "--repeat-penalty", "2", "--json"
+    )
+    first, second = map(ChatAnswer.from_json, ran.out.splitlines())
+    assert (second.reasoning_content, second.text, second.sampling.repeat_penalty) == (
+        "H",
+        "true",
+        2,
+    )
+    assert first.tokens[1] not in second.prompt
+
+
 def test_ctrl_c_stops_only_the_answer(run, folder, monkeypatch):
     type_in(monkeypatch, b"one\ntwo\n", is_terminal=True)
-    monkeypatch.setattr(pretrained, "say_piece", Mock(side_effect=[KeyboardInterrupt, *range(9)]))
+    monkeypatch.setattr(display, "say_piece", Mock(side_effect=[KeyboardInterrupt, *range(9)]))
     ran = run("model", "chat", folder, "--max-tokens", "2")
     assert (ran.code, ran.err.count("stopped"), ran.err.count("was cut")) == (0, 1, 1)
 

@@ -9,7 +9,8 @@ import trio
 
 from compute.answers.receipts import parse_receipt
 from compute.exact.parameters import write_parameters
-from compute.hub.agents import HubAgent, ServedModel
+from compute.hub.agents import HubAgent
+from compute.hub.served import ServedModel
 from compute.hub.server import HubSettings, serve_hub
 from compute.sdk.agents import recompute_answer
 from compute.sdk.answer_checks import AnswerVerification

@@ -86,7 +86,7 @@ def test_the_price_of_a_dispute_covers_the_longest_chat(models):
 
 
 async def test_a_new_folder_embeds_by_the_rule_of_its_base(models, chain, tmp_path):
-    assert (await chain.register(bond=AIOS)).disputable == 4
+    assert (await chain.register(bond=AIOS)).disputable == 5
     model, folder = models["intents"].model, tmp_path / "intents"
     blobs = [
         write_parameters(model.parameters),

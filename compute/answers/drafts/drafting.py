@@ -37,6 +37,10 @@ class GrowingText(Protocol):
     caller: bytes | None
     grammar: "TokenGrammar | None"
 
+    @property
+    def is_thinking(self) -> bool:
+        """Whether its grammar has yet to begin."""
+
 
 @dataclass(slots=True)
 class _GrowingDraft:
@@ -156,9 +160,10 @@ class Drafting:
 
 def _begin(number: int, text: GrowingText) -> _GrowingDraft:
     tokens = _read_only(np.array(text.tokens, np.int64))
-    allowed = text.grammar.allowed if text.grammar else None
+    grammar = text.grammar if text.grammar and not text.is_thinking else None
+    allowed = grammar.allowed if grammar else None
     draft = Draft(number, tokens, text.end, text.sampling, allowed, text.caller)
-    return _GrowingDraft(draft, text.grammar)
+    return _GrowingDraft(draft, grammar)
 
 
 def _follow_grammar(own: _GrowingDraft, grammar: "TokenGrammar") -> bool:

@@ -11,6 +11,7 @@ from compute.answers.drafts.drafter import Draft, Guess
 from compute.exact.quantize import Float64s, Int64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache, cache_room
 from compute.exact.transformer.sampling import TokenSampling, restrict
+from p2p_aios.errors import Invalid
 from p2p_aios.system import memory
 
 READ_STEP: Final = 512
@@ -117,7 +118,14 @@ class ModelDrafter:
 def _choose(draft: Draft, logits: Float64s) -> Guess | None:
     if draft.allowed is not None:
         logits = restrict(logits, draft.allowed[: len(logits)])
-    sampling, largest = draft.sampling, logits.max()
+    sampling = draft.sampling
+    try:
+        logits = sampling.adjust(logits, draft.tokens)
+    except Invalid:
+        return None
+    if not sampling.is_greedy:
+        logits = sampling.narrow(logits)
+    largest = logits.max()
     temperature = 1.0 if sampling.is_greedy else sampling.temperature
     tokens = np.flatnonzero(logits > largest - _NEGLIGIBLE * temperature)
     if not len(tokens):

@@ -12,7 +12,7 @@ from compute.answers.drafts.guarding import Clock, GuardedDrafter
 from compute.answers.drafts.pacing import Pacing
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
-from compute.exact.transformer.sampling import ChosenToken, TokenSampling, choose_all
+from compute.exact.transformer.sampling import ChosenToken, ForceToken, TokenSampling, choose_all
 from p2p_aios.errors import Invalid
 
 if TYPE_CHECKING:
@@ -30,6 +30,7 @@ class _LoneText:
     cache: KeyValueCache
     caller: bytes | None = b"self"
     grammar: "TokenGrammar | None" = None
+    is_thinking: bool = False
 
 
 class Speculator:
@@ -82,14 +83,19 @@ class Speculator:
             self._pacing.record_yield(len(texts), gained, drafting.price)
 
     def generate(
-        self, prompt: Sequence[int], sampling: TokenSampling, cache: KeyValueCache, count: int
+        self,
+        prompt: Sequence[int],
+        sampling: TokenSampling,
+        cache: KeyValueCache,
+        count: int,
+        force: ForceToken | None = None,
     ) -> Iterator[ChosenToken]:
         """Give what `sampling.generate` gives, but at most so many tokens. Raises as that."""
         sizes = self._decoder.architecture
         sizes.check_tokens(prompt, before=1)
         self.release(0)
         text = _LoneText(list(prompt), min(len(prompt) + count, sizes.context), sampling, cache)
-        for chosen in choose_all(self._follow(text), range(len(prompt), text.end), sampling):
+        for chosen in choose_all(self._follow(text), prompt, sampling, force):
             text.tokens.append(chosen.token)
             yield chosen
 

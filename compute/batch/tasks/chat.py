@@ -20,6 +20,8 @@ from typing import Any, BinaryIO, Final, Self
 
 from compute.answers.api import (
     CALLS_MAX,
+    THOUGHT,
+    THOUGHT_TOKENS,
     Engine,
     Narrowing,
     chat_arguments,
@@ -91,7 +93,9 @@ class ChatRow:
 
 class ChatTask(RowTask):
     older_versions = (2, 3, 4)
-    older_difference = "which follows schemas and tools less fully"
+    older_difference = (
+        "which lacks thoughts and most samplers, and may follow schemas and tools less fully"
+    )
     suffixes = (".jsonl",)
     _draft: str | None = None
 
@@ -131,7 +135,7 @@ class ChatTask(RowTask):
         body = read_body(request, URL)
         usual, form = with_usual_messages(body), body.get("response_format")
         with suppress(Invalid):
-            if self.skill.differs_in_5(chat_arguments(usual, 5)):
+            if self.skill.differs_in_5(chat_arguments(usual, 5)) or not _is_taken_by_4(usual):
                 return 5, RequestReader.SECOND
         if body.get("tools") or (form and form != {"type": "text"}):
             return 4, RequestReader.SECOND
@@ -174,6 +178,7 @@ class ChatTask(RowTask):
         arguments = json.loads(row)
         listed = 0 if arguments.get("logprobs") is None else 1 + int(arguments["logprobs"])
         frames = 2 * FRAME_BYTES + (CALLS_MAX * _CALL_BYTES if "tools" in arguments else 0)
+        frames += FRAME_BYTES if self.version >= 5 else 0  # For the fields of a thought.
         return self._answer_tokens(arguments) * (_TOKEN_BYTES + listed * _LOGPROB_BYTES) + frames
 
     def check_draft(self, name: str, on_progress: OnStep) -> None:
@@ -327,6 +332,8 @@ def _is_answer(output: Json) -> bool:
     calls, tokens = output.get("tool_calls", []), output.get("logprobs", [])
     return (
         isinstance(output["text"], str)
+        and isinstance(output.get(THOUGHT, ""), str)
+        and _is_count(output.get(THOUGHT_TOKENS, 0))
         and output["finish_reason"] in _FINISH_REASONS
         and all(_is_count(output[name]) for name in ("input_tokens", "output_tokens"))
         and all(isinstance(call[name], str) for call in calls for name in ("name", "arguments"))
@@ -361,6 +368,9 @@ def read_response(response: Json) -> bytes:
         "input_tokens": index(usage["prompt_tokens"]),
         "output_tokens": index(usage["completion_tokens"]),
     }
+    if THOUGHT in message:
+        output[THOUGHT] = str(message[THOUGHT])
+        output[THOUGHT_TOKENS] = index(usage["completion_tokens_details"][THOUGHT_TOKENS])
     if "tool_calls" in message:
         functions = [call["function"] for call in message["tool_calls"]]
         output["tool_calls"] = [
@@ -377,6 +387,14 @@ def _pair_rows(blocks: AnsweredBlocks) -> Iterator[tuple[InputRow, RowResult]]:
         own = iter(results)
         yield from ((row, RowResult() if row.error else next(own)) for row in block.rows(first))
         first += len(block)
+
+
+def _is_taken_by_4(body: Json) -> bool:
+    try:
+        chat_arguments(body, 4)
+    except Invalid:
+        return False
+    return True
 
 
 def _read_body(skill: ChatSkill, body: Json, version: int) -> ChatRow:

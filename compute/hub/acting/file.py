@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from compute.answers.api import STEPS_MAX
+from compute.answers.api import BUDGET, STEPS_MAX, SWITCH
 from compute.answers.skills import Json
 from p2p_aios.codec.url import check_token, is_loopback, parse_url
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
@@ -18,6 +18,7 @@ _LIMITS_MAX: Final = {
     "seconds": 3600,
     "tool_seconds": 3600,
     "result_bytes": 32 << 10,
+    BUDGET: 1 << 20,
 }
 _AGENT_KEYS: Final = {"name": str, "description": str, "url": str, "key_env": str}
 _URL_KEYS: Final = {"url": str, "key_env": str, "only": list}
@@ -58,6 +59,9 @@ class ListedTools:
     """So long after the question, no tool runs any more."""
     tool_seconds: float = 30
     result_bytes: int = 4096
+    enable_thinking: bool | None = None
+    reasoning_budget_tokens: int | None = None
+    """Both are for each step of a chat that does not have them itself."""
 
     @property
     def secrets(self) -> list[str]:
@@ -90,12 +94,15 @@ def _read_table(table: Any) -> ListedTools:
     for entries in (agents, servers):
         if not isinstance(entries, list) or not all(isinstance(own, dict) for own in entries):
             raise FileMalformed("write [[AGENT.agents]] and [[AGENT.servers]], with two brackets")
+    if not isinstance(switch := limits.pop(SWITCH, None), bool | None):
+        raise FileMalformed(f"`{SWITCH}` must be true or false")
     for name, value in limits.items():
         if name not in _LIMITS_MAX:
-            raise _unknown(name, ["agents", "servers", *_LIMITS_MAX])
+            raise _unknown(name, ["agents", "servers", *_LIMITS_MAX, SWITCH])
         if type(value) is not int or not 1 <= value <= _LIMITS_MAX[name]:
             raise FileMalformed(f"`{name}` must be a whole number from 1 to {_LIMITS_MAX[name]}")
-    return ListedTools(tuple(map(_read_agent, agents)), tuple(map(_read_server, servers)), **limits)
+    sources = tuple(map(_read_agent, agents)), tuple(map(_read_server, servers))
+    return ListedTools(*sources, enable_thinking=switch, **limits)
 
 
 def _read_agent(entry: Json) -> ListedAgent:

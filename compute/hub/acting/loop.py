@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 import trio
 
-from compute.answers.api import OFFERING, AnswerReceipt, ToolStep, has_results, unsupported
+from compute.answers.api import OFFERING, THOUGHT, AnswerReceipt, ToolStep, has_results, unsupported
 from compute.answers.skills import Json
 from compute.hub.acting.toolbox import Toolbox, failed_step
 from compute.hub.batching import OnPiece
@@ -21,11 +21,15 @@ class ToolLoop:
     """For one question."""
 
     toolbox: Toolbox
-    ask_model: Callable[[Json, OnPiece | None], Awaitable[AnswerReceipt]]
+    ask_model: Callable[[Json, bool], Awaitable[AnswerReceipt]]
+    """It is told whether to stream the answer."""
     knows_tools: bool
     """Whether the model can choose between a call and an answer. If not, it calls once."""
     depth: int
+    answers: int
+    """The newest version of answers that the caller can check."""
     on_piece: OnPiece | None
+    on_thought: OnPiece | None
     steps: list[ToolStep] = field(default_factory=list)
 
     async def answer(self, chat: Json) -> AnswerReceipt:
@@ -35,7 +39,7 @@ class ToolLoop:
         chat = chat | {"tools": await self.toolbox.offer(), "parallel_tool_calls": False}
         receipt = await self._ask(chat, "auto" if self.knows_tools else "required")
         while "tool_calls" in receipt.output:
-            self.steps.append(await self.toolbox.run(receipt, self.depth, until_s))
+            self.steps.append(await self.toolbox.run(receipt, self.depth, until_s, self.answers))
             has_room = len(self.steps) < limits.steps and trio.current_time() < until_s
             try:
                 receipt = await self._ask(chat, "auto" if self.knows_tools and has_room else "none")
@@ -50,11 +54,12 @@ class ToolLoop:
         if self.steps:
             chat["messages"] = self.steps[-1].next_messages
         if choice == "none":
-            return await self.ask_model(chat, self.on_piece)
+            return await self.ask_model(chat, True)
         # Words before a call are not the answer, and only the end shows whether a call follows.
-        receipt = await self.ask_model(chat, None)
-        if self.on_piece and receipt.output["text"] and "tool_calls" not in receipt.output:
-            await self.on_piece(receipt.output["text"])
+        receipt = await self.ask_model(chat, False)
+        for tell, name in (self.on_thought, THOUGHT), (self.on_piece, "text"):
+            if tell and receipt.output.get(name) and "tool_calls" not in receipt.output:
+                await tell(receipt.output[name])
         return receipt
 
 

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 import trio
 
@@ -18,6 +18,9 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import Skill
 
+if TYPE_CHECKING:
+    from compute.answers.chat import ChatSkill
+
 FIRST_CONTACT_S_MAX: Final = 5
 log = logging.getLogger(__name__)
 
@@ -30,12 +33,15 @@ async def open_toolboxes(hub: Hub, tools: Mapping[str, ListedTools], nursery: tr
     for name, listed in tools.items():
         try:
             agent = hub.agent(name)
-            agent.skill(Skill.CHAT)
+            chat = cast("ChatSkill", agent.skill(Skill.CHAT))
         except Invalid as fault:
             why = f"{quoted(name)} cannot use tools: {fault.message}"
             raise Invalid("tools_malformed", why) from None
         if agent.toolbox is not None:
             raise Invalid("tools_malformed", f"{agent.name} is listed under two names")
+        if (listed.enable_thinking or listed.reasoning_budget_tokens) and not chat.can_think:
+            why = f"{agent.name} cannot think: its chat template and its tokens mark no thoughts"
+            raise Invalid("tools_malformed", why)
         if agent.is_held_back:
             log.warning(
                 "%s has a bond and tools, so it refuses chats until its chain adopts version %d "

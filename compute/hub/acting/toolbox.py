@@ -9,7 +9,9 @@ from urllib.parse import quote
 import trio
 
 from compute.answers.api import (
+    BUDGET,
     DEPTH_MAX,
+    SWITCH,
     AnswerReceipt,
     ToolStep,
     compare_answer,
@@ -72,12 +74,23 @@ class Toolbox:
                 await self.list_source(place, self.limits.tool_seconds)
         return [tool for place in self._sources for tool in self._offers[place]]
 
-    async def run(self, call: AnswerReceipt, depth: int, until_s: float) -> ToolStep:
-        """call: the model's answer that calls a tool. depth: that of this agent."""
+    def with_thinking(self, chat: Json) -> Json:
+        """The chat with the operator's settings for thoughts, where its caller has made none."""
+        thinking = {
+            SWITCH: self.limits.enable_thinking,
+            BUDGET: self.limits.reasoning_budget_tokens,
+        }
+        return chat | {name: value for name, value in thinking.items() if chat.get(name) is None}
+
+    async def run(self, call: AnswerReceipt, depth: int, until_s: float, answers: int) -> ToolStep:
+        """call: the model's answer that calls a tool. depth: that of this agent.
+
+        answers: the newest version in which another agent may answer.
+        """
         try:
             with trio.fail_at(min(until_s, trio.current_time() + self.limits.tool_seconds)):
                 await trio.lowlevel.checkpoint()
-                step = await self._call(ToolStep(call, ""), depth)
+                step = await self._call(ToolStep(call, ""), depth, answers)
         except trio.TooSlowError:
             return failed_step(call, "the tool has not answered in time")
         except (ToolFailure, Invalid) as fault:
@@ -87,12 +100,11 @@ class Toolbox:
             return failed_step(call, f"the result has {size:,} bytes; at most {most:,} are allowed")
         return step
 
-    async def _call(self, step: ToolStep, depth: int) -> ToolStep:
+    async def _call(self, step: ToolStep, depth: int, answers: int) -> ToolStep:
         if depth >= DEPTH_MAX:
             raise ToolFailure("too many agents have asked each other, so the tool was not called")
         arguments = parse_object(step.arguments, "the arguments")
-        version = step.receipt.claim.rules
-        reply = await self._routes[step.tool].call(step.tool, arguments, depth + 1, version)
+        reply = await self._routes[step.tool].call(step.tool, arguments, depth + 1, answers)
         if isinstance(reply, str):
             return replace(step, result=self._hide(reply))
         answer = replace(reply, proofs=None)

@@ -13,7 +13,7 @@ function make(tag, attributes = {}, ...children) {
 }
 
 async function call(path, body) {
-  const versions = { "aios-arithmetic": "3", "aios-answers": "4" };
+  const versions = { "aios-arithmetic": "3", "aios-answers": "5" };
   const headers = { ...versions, ...(apiKey ? { authorization: `Bearer ${apiKey}` } : {}) };
   const sent = body ? { method: "POST", body: JSON.stringify(body) } : {};
   const response = await fetch(path, { headers, ...sent });
@@ -117,6 +117,7 @@ function shown(answer, agent) {
   const text = JSON.stringify(receipt, null, 1);
   const href = `data:application/json,${encodeURIComponent(JSON.stringify({ ...answer, receipt: { ...receipt, proofs: agent.proofs } }, null, 1))}`;
   return [
+    output.reasoning_content && make("details", {}, make("summary", {}, "Thought"), make("pre", {}, output.reasoning_content)),
     headline(output) !== undefined && make("p", { class: "result" }, headline(output)),
     agent.image && seen(receipt.input.pixels, agent.image.side),
     output.items?.length === 0 && make("p", {}, "No other item is left."),
@@ -166,6 +167,7 @@ function skillForm(agent, skill, { description, input }) {
     const values = new FormData(form);
     const asked = isText ? { message: values.get("text") } : { arguments: Object.fromEntries(entries.map(([name, schema]) => [name, valueOf(values.get(name), schema)])) };
     const growing = make("p", { class: "result" });
+    const thought = make("p", { class: "note" });
     answer.replaceChildren(growing);
     // A button that is `disabled` loses the focus of the keyboard.
     button.ariaDisabled = "true";
@@ -175,7 +177,10 @@ function skillForm(agent, skill, { description, input }) {
       for await (const told of events(await call(`agents/${agent.name}`, { skill, stream: true, ...asked }))) {
         if (told.error) throw new Error(told.error.message);
         if (told.receipt) answer.replaceChildren(...shown(told, agent));
-        else growing.append(told.piece);
+        else if (told.reasoning_content) {
+          thought.append(told.reasoning_content);
+          growing.before(thought);
+        } else growing.append(told.piece);
       }
       if (growing.isConnected) throw new Error("The answer broke off before its receipt.");
     } catch (error) {

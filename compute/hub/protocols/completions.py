@@ -11,6 +11,7 @@ from starlette.routing import Route
 from compute.answers.api import (
     CHAT_PARAMETERS,
     SAMPLING,
+    THOUGHT,
     chat_completion,
     completion_logprobs,
     read_chat,
@@ -77,6 +78,7 @@ async def _chat(hub: Hub, call: HubCall) -> Json | None:
         await call.emit(head | {"choices": [choice], **more})
 
     on_text = (lambda text: tell({"content": text})) if body.get("stream") else None
+    call.payment.on_thought = (lambda text: tell({THOUGHT: text})) if on_text else None
     said = await reply_to_chat(
         hub, call, agent, body, read_chat(with_usual_messages(body)), on_text
     )

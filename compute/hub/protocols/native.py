@@ -9,7 +9,15 @@ import trio
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 from starlette.routing import Route
 
-from compute.answers.api import DEPTH_HEADER, has_results, read_depth, tools
+from compute.answers.api import (
+    DEPTH_HEADER,
+    THOUGHT,
+    WRITING,
+    has_results,
+    in_version_4,
+    read_depth,
+    tools,
+)
 from compute.answers.receipts import ARITHMETIC_HEADER
 from compute.answers.skills import Json, ModelSkill, check_names, malformed
 from compute.hub.agents import HubAgent
@@ -49,21 +57,32 @@ async def _ask(hub: Hub, call: HubCall) -> Json | None:
     agent, body = _agent_of(hub, call), await call.read()
     skill, arguments = _read_question(agent, body)
     call.payment.depth = read_depth(call.request.headers.get(DEPTH_HEADER))
-    is_new = agent.toolbox or has_results(arguments) or arguments.keys() & tools.ADDED_ARGUMENTS
-    if ARITHMETIC_HEADER not in call.request.headers and not (is_new and skill.skill is Skill.CHAT):
+    if ARITHMETIC_HEADER not in call.request.headers and not _is_new(agent, skill, arguments):
         # The clients of 0.13.0 ask here, and refuse an answer whose receipt they cannot read.
         call.payment.arithmetic = 1
 
     async def tell(piece: str) -> None:
         await call.emit({"piece": piece})
 
+    async def tell_thought(piece: str) -> None:
+        await call.emit({"piece": "", THOUGHT: piece})  # Clients read `piece` of every event.
+
     on_piece = tell if body.get("stream") else None
+    call.payment.on_thought = tell_thought if on_piece else None
     (answer,) = await hub.ask(agent, skill.skill, [arguments], call.payment, on_piece)
     result = {"output": answer.output, **answer.extras}
     if not on_piece:
         return result
     await call.emit(result)
     return None
+
+
+def _is_new(agent: HubAgent, skill: ModelSkill, arguments: Json) -> bool:
+    """Whether no client of 0.13.0 can have asked this."""
+    has_tools = agent.toolbox or has_results(arguments) or arguments.keys() & tools.ADDED_ARGUMENTS
+    if skill.skill is Skill.CHAT and has_tools:
+        return True
+    return skill.skill in WRITING and in_version_4(arguments) != arguments
 
 
 def _agent_of(hub: Hub, call: HubCall) -> HubAgent:

@@ -8,12 +8,17 @@ from typing import Any, Final
 from starlette.routing import Route
 
 from compute.answers.api import (
+    SAMPLING,
+    THINKING_PARAMETERS,
+    THOUGHT,
+    THOUGHT_TOKENS,
     call_items,
     has_only_calls,
     is_function,
     match_results,
     read_chat_options,
     read_message,
+    thought_items,
     unsupported,
     usual_message,
 )
@@ -25,13 +30,16 @@ from p2p_aios.errors import Invalid
 
 _OWN: Final = (
     *("input", "instructions", "previous_response_id", "stream", "text", "include", "tool_choice"),
-    *("temperature", "top_p", "seed", "stop", "max_output_tokens", "top_logprobs"),
+    *(name for name in SAMPLING if name != "max_tokens"),
+    *("max_output_tokens", "top_logprobs", *THINKING_PARAMETERS),
 )
 _ECHOED: Final[Json] = {
+    "frequency_penalty": 0,
     "instructions": None,
     "max_output_tokens": None,
     "metadata": {},
     "parallel_tool_calls": True,
+    "presence_penalty": 0,
     "previous_response_id": None,
     "prompt_cache_key": None,
     "safety_identifier": None,
@@ -45,7 +53,6 @@ _ECHOED: Final[Json] = {
 """With their defaults."""
 _FIXED: Final[Json] = {
     **dict.fromkeys(("error", "max_tool_calls", "reasoning")),
-    **dict.fromkeys(("frequency_penalty", "presence_penalty"), 0),
     "background": False,
     "object": "response",
     "service_tier": "default",
@@ -75,9 +82,10 @@ async def _respond(hub: Hub, call: HubCall) -> Json | None:
         "logprobs": "message.output_text.logprobs" in body.get("include", ()),
     }
     chat = read_chat_options(body | renamed)
-    chat["messages"] = system + match_results(_join_calls(turns), "input")
+    chat["messages"] = system + match_results(_join_calls(_join_thoughts(turns)), "input")
     draft = _ResponseDraft(call, agent.name, body)
     on_text = draft.tell if body.get("stream") else None
+    call.payment.on_thought = draft.tell_thought if on_text else None
     whole = draft.whole(await reply_to_chat(hub, call, agent, body, chat, on_text))
     if body.get("store", True):
         _keep(hub, call, turns, whole)
@@ -119,8 +127,6 @@ def _read_turns(hub: Hub, call: HubCall, body: Json) -> list[Json]:
             case {"id": str(id)} if "role" not in item and item.get("type") in _REFERENCES:
                 if (added := hub.kept.find(call.caller, f"turns {id}")) is None:
                     raise malformed(_GONE, "previous_response_id" if id == previous else "input")
-            case {"type": "reasoning"}:  # Of another model. No chat shows earlier thoughts.
-                added = []
             case _:
                 added = [_read_item(item)]
         turns += added
@@ -132,6 +138,10 @@ def _read_turns(hub: Hub, call: HubCall, body: Json) -> list[Json]:
 
 def _read_item(item: Any) -> Json:
     match item:
+        case {"type": "reasoning"}:  # A summary, or what another server has encrypted, is left out.
+            parts = item["content"] if isinstance(item.get("content"), list) else []
+            texts = (part.get("text") for part in parts if isinstance(part, dict))
+            return {THOUGHT: "".join(text for text in texts if isinstance(text, str))}
         case {"type": "function_call"}:
             calls = [{"id": item.get("call_id"), "function": item}]
             message = {"role": "assistant", "tool_calls": calls}
@@ -145,7 +155,21 @@ def _read_item(item: Any) -> Json:
 
 def _size_of(turn: Json) -> int:
     called = [text for call in turn.get("tool_calls", ()) for text in call.values()]
-    return sum(map(len, (turn["role"], turn["content"], turn.get("id", ""), *called)))
+    texts = [turn.get(name, "") for name in ("role", "content", "id", THOUGHT)]
+    return sum(map(len, (*texts, *called)))
+
+
+def _join_thoughts(turns: list[Json]) -> list[Json]:
+    """A thought is an item of its own, which belongs to the answer after it."""
+    joined: list[Json] = []
+    thought: Json = {}
+    for turn in turns:
+        if "role" not in turn:
+            thought = turn if turn[THOUGHT] else thought
+        else:
+            joined.append(thought | turn if turn["role"] == "assistant" else turn)
+            thought = {}
+    return joined
 
 
 def _join_calls(turns: list[Json]) -> list[Json]:
@@ -163,11 +187,13 @@ def _join_calls(turns: list[Json]) -> list[Json]:
 
 
 class _ResponseDraft:
-    """A response: a message with one text, then the calls."""
+    """A response: a thought, a message with one text, then the calls."""
 
     def __init__(self, call: HubCall, model: str, body: Json) -> None:
         self._call, self._item = call, f"msg_{call.id}"
         self._place = {"item_id": self._item, "output_index": 0, "content_index": 0}
+        self._thought_place: Json | None = None
+        self._thought, self._has_message = "", False
         echoed = {name: body.get(name, default) for name, default in _ECHOED.items()}
         if not isinstance(echoed["metadata"], dict):  # The response would fail its own check.
             echoed["metadata"] = {}
@@ -192,44 +218,71 @@ class _ResponseDraft:
             "input_tokens": read,
             "input_tokens_details": {"cached_tokens": 0, "cache_write_tokens": 0},
             "output_tokens": written,
-            "output_tokens_details": {"reasoning_tokens": 0},
+            "output_tokens_details": {THOUGHT_TOKENS: said.output.get(THOUGHT_TOKENS, 0)},
             "total_tokens": read + written,
         }
         messages = (
             [] if has_only_calls(said.output) else [self._message(status, [_part(said.output)])]
         )
+        id = self._begun["id"]
         return self._begun | {
             "status": status,
             "completed_at": None if is_cut else int(time.time()),
             "incomplete_details": {"reason": "max_output_tokens"} if is_cut else None,
-            "output": messages + call_items(said.output, self._begun["id"]),
+            "output": [*thought_items(said.output, id), *messages, *call_items(said.output, id)],
             "usage": usage,
             **said.extras,
         }
 
+    async def tell_thought(self, piece: str) -> None:
+        await self._begin()
+        if self._thought_place is None:
+            (item,) = thought_items({THOUGHT: piece}, self._begun["id"])
+            self._thought_place = place = self._place | {"item_id": item["id"]}
+            self._place = self._place | {"output_index": 1}
+            await self._emit("output_item.added", output_index=0, item=item | {"content": []})
+            await self._emit("content_part.added", **place, part=item["content"][0] | {"text": ""})
+        self._thought += piece
+        await self._emit("reasoning_text.delta", **self._thought_place, delta=piece)
+
     async def tell(self, piece: str) -> None:
         if piece:
-            await self._begin(has_message=True)
+            await self._begin_message()
             await self._emit("output_text.delta", **self._place, delta=piece, logprobs=[])
 
     async def end(self, whole: Json) -> None:
-        await self._begin(has_message=whole["output"][0]["type"] == "message")
+        await self._begin()
+        await self._end_thought()
         for index, item in enumerate(whole["output"]):
             if item["type"] == "message":
+                await self._begin_message()
                 await self._end_text(item["content"][0])
-            else:
+            elif item["type"] == "function_call":
                 await self._tell_call(index, item)
-            await self._emit("output_item.done", output_index=index, item=item)
+            if item["type"] != "reasoning":
+                await self._emit("output_item.done", output_index=index, item=item)
         await self._emit(whole["status"], response=whole)
 
-    async def _begin(self, has_message: bool) -> None:
-        if self._call.is_streaming:
-            return
-        await self._emit("created", response=self._begun)
-        await self._emit("in_progress", response=self._begun)
-        if has_message:
-            item = self._message("in_progress", [])
-            await self._emit("output_item.added", output_index=0, item=item)
+    async def _begin(self) -> None:
+        if not self._call.is_streaming:
+            await self._emit("created", response=self._begun)
+            await self._emit("in_progress", response=self._begun)
+
+    async def _end_thought(self) -> None:
+        if (place := self._thought_place) is not None:
+            self._thought_place = None
+            (item,) = thought_items({THOUGHT: self._thought}, self._begun["id"])
+            await self._emit("reasoning_text.done", **place, text=self._thought)
+            await self._emit("content_part.done", **place, part=item["content"][0])
+            await self._emit("output_item.done", output_index=0, item=item)
+
+    async def _begin_message(self) -> None:
+        if not self._has_message:
+            self._has_message = True
+            await self._begin()
+            await self._end_thought()
+            index, item = self._place["output_index"], self._message("in_progress", [])
+            await self._emit("output_item.added", output_index=index, item=item)
             await self._emit("content_part.added", **self._place, part=_part({"text": ""}))
 
     async def _end_text(self, part: Json) -> None:

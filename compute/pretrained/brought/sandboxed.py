@@ -9,7 +9,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import astuple
+from dataclasses import asdict, astuple
 from functools import cached_property
 from typing import Any, Final, cast
 
@@ -20,6 +20,7 @@ from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import read_config
 from compute.pretrained.pairs import EncodedPair
 from compute.pretrained.rendering import end_at_hidden_errors
+from compute.pretrained.thoughts import Thinking, ThoughtMarks
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.sandbox.dialogue import SandboxDialogue
 from p2p_aios.system.sandbox.inside import ProcessLimits, serve_replies
@@ -60,6 +61,11 @@ class SandboxedCoder:
         fields = self._ask("call_syntax", bytes_max=SEQUENCE_BYTES_MAX)
         return CallSyntax(*fields) if fields else None
 
+    @cached_property
+    def thought_marks(self) -> ThoughtMarks | None:
+        fields = self._ask("thought_marks", bytes_max=SEQUENCE_BYTES_MAX)
+        return ThoughtMarks(*fields) if fields else None
+
     def encode_texts(self, texts: Iterable[str], *options: object) -> tuple[list[list[int]], int]:
         room = SEQUENCE_BYTES_MAX * max(1, len(texts := list(texts)))
         sequences, cut = self._ask("encode_texts", texts, *options, bytes_max=room)
@@ -68,11 +74,13 @@ class SandboxedCoder:
     def encode_pair(self, *arguments: object) -> EncodedPair:
         return EncodedPair(*self._ask("encode_pair", *arguments, bytes_max=SEQUENCE_BYTES_MAX))
 
-    def encode_chat(self, messages: object) -> list[int]:
-        return list(self._ask("encode_chat", messages))
+    def encode_chat(self, messages: object, thinking: Thinking | None = None) -> list[int]:
+        return list(self._ask("encode_chat", messages, thinking and asdict(thinking)))
 
-    def encode_tool_chat(self, messages: object, tools: object) -> list[int]:
-        return list(self._ask("encode_tool_chat", messages, tools))
+    def encode_tool_chat(
+        self, messages: object, tools: object, thinking: Thinking | None = None
+    ) -> list[int]:
+        return list(self._ask("encode_tool_chat", messages, tools, thinking and asdict(thinking)))
 
     def split_at_marks(self, text: str) -> list[str]:
         return list(self._ask("split_at_marks", text))
@@ -128,6 +136,8 @@ class _Replies:
             self._coder = RepeatableCoder(files, sizes)
             return b""
         name, *arguments = json.loads(question)
+        if name in ("encode_chat", "encode_tool_chat") and arguments[-1]:
+            arguments[-1] = Thinking(**arguments[-1])
         try:
             member = getattr(self._coder, name)
             reply = {"value": member(*arguments) if arguments else member}

@@ -65,7 +65,8 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
         return (_known_fields(rest) if "decision" in rest else {}) | named | warning
     if "text" in output:
         warning = {"warning": _ENDED} if output.get("finish_reason") == "length" else {}
-        return {"answer": str(output["text"])} | call_fields(output) | warning
+        thought = {"thought": str(told)} if (told := output.get("reasoning_content")) else {}
+        return thought | {"answer": str(output["text"])} | call_fields(output) | warning
     if "embedding" in output:
         first = ", ".join(f"{value:.4f}" for value in output["embedding"][:SHOWN_NUMBERS])
         shown = f"{first}, … ({len(output['embedding'])} numbers; --json has all)"

@@ -20,13 +20,13 @@ from p2p_aios.cli.agent.options import (
     probe_chain,
 )
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, unlock
-from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
+from p2p_aios.cli.shell.display import emit_fields, emit_json, show_growing, warn
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.files import open_result
-from p2p_aios.system.terminal import say, say_piece
+from p2p_aios.system.terminal import say
 from p2p_aios.types.answers import INPUT_BYTES_MAX
 
 if TYPE_CHECKING:
@@ -98,10 +98,10 @@ def ask_agent(
             return await open_purse(client, unlock(key, passphrase_file), number, current().home)
 
         async with HubClient(url, _api_key_for(url, hub)) as caller:
-            on_text = None if current().is_json else say_piece
-            more: dict[str, Any] = {"skill": skill, "on_text": on_text, "writes_off": write_off}
+            more: dict[str, Any] = {"skill": skill, "writes_off": write_off}
             asked = arguments if image is None else await caller.read_image(name, image)
-            answer = await caller.ask(name, text, asked, purse=find_purse, **more)
+            with show_growing() as listeners:
+                answer = await caller.ask(name, text, asked, purse=find_purse, **more | listeners)
             answer = await caller.add_proofs(answer) if receipt else answer
             return answer, await _describe_threshold(caller, answer)
 

@@ -2,9 +2,9 @@
 
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -14,11 +14,11 @@ from p2p_aios.cli.agent.options import is_pretrained_name
 from p2p_aios.cli.model.options import ModelFlags, refuse_unexported
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.bases import DraftOption
-from p2p_aios.cli.shell.display import emit_fields, emit_json
+from p2p_aios.cli.shell.display import emit_fields, emit_json, show_growing
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.system.terminal import say, say_piece, warn
+from p2p_aios.system.terminal import say, warn
 
 if TYPE_CHECKING:
     from compute.sdk.pretrained import ChatAnswer
@@ -30,6 +30,22 @@ PretrainedArgument = Annotated[
         help="A folder of transformers, a GGUF file, or a model of Hugging Face: "
         "OWNER/NAME[:TYPE][@REVISION].",
     ),
+]
+TopKOption = Annotated[
+    int, typer.Option(help="Draw only among so many likeliest tokens; 0 is all.")
+]
+MinPOption = Annotated[
+    float, typer.Option(help="Draw only among tokens with this share of the top probability.")
+]
+RepeatOption = Annotated[float, typer.Option(help="Divide the logits of the last 64 tokens by it.")]
+PresenceOption = Annotated[float, typer.Option(help="Subtract it from their logits, once.")]
+FrequencyOption = Annotated[float, typer.Option(help="Subtract it for each time that they came.")]
+ThinkOption = Annotated[
+    bool | None,
+    typer.Option("--think/--no-think", help="Let a model that can do so think before it answers."),
+]
+BudgetOption = Annotated[
+    int | None, typer.Option(min=0, metavar="TOKENS", help="End a thought after so many tokens.")
 ]
 LINE_BYTES_MAX: Final = 1 << 20
 
@@ -85,41 +101,63 @@ def chat(
         int, typer.Option("--max-tokens", min=1, help="Length of the longest answer.")
     ] = 256,
     draft: DraftOption = None,
+    top_k: TopKOption = 0,
+    min_p: MinPOption = 0.0,
+    repeat_penalty: RepeatOption = 1.0,
+    presence_penalty: PresenceOption = 0.0,
+    frequency_penalty: FrequencyOption = 0.0,
+    think: ThinkOption = None,
+    reasoning_budget: BudgetOption = None,
 ) -> None:
     """Chat with a language model. Every machine gives the same answers.
 
     Without --message, each line of the input is a message. Ctrl-C stops an answer, and Ctrl-D ends
-    the chat. With --json, each answer has its tokens and a digest of its logits.
+    the chat. A thought goes to the standard error. With --json, each answer has its tokens and a
+    digest of its logits.
 
     \b
     aios model chat HuggingFaceTB/SmolLM2-135M-Instruct
     aios model chat assistant
     aios model chat ./smollm2-1.7b-instruct-q4_k_m.gguf
+    aios model chat HuggingFaceTB/SmolLM3-3B --think --max-tokens 2000
     aios model chat ./large.gguf --draft ./small.gguf
     aios model chat ./my-model -m "Name three colours." --temperature 0.7 --seed 1 --json
     """
     from compute.pretrained.api import check_chats
-    from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
+    from compute.sdk.pretrained import Assistant, Thinking, TokenSampling, open_pretrained
 
-    sampling = checked(TokenSampling)(temperature, top_p, seed)
+    penalties = repeat_penalty, presence_penalty, frequency_penalty
+    sampling = checked(TokenSampling)(temperature, top_p, seed, top_k, min_p, *penalties)
     if message is not None and not message.strip():
         raise typer.BadParameter("the message is empty")
     if not temperature and (seed or top_p < 1):
         warn("--seed and --top-p have no effect without a --temperature")
+    if not temperature and (top_k or min_p):
+        warn("--top-k and --min-p have no effect without a --temperature")
     if not is_pretrained(model):  # The other formats take long to import.
         refuse_unexported(model)
     tuned = ModelFlags().load(model) if _is_trained(model) else None
     with open_steps() as show:
         opened = tuned or open_pretrained(model, on_progress=show, check=check_chats)
         assistant = Assistant(opened, draft=draft, on_progress=show)
+    thinking = Thinking(think, reasoning_budget)
+    if thinking.is_asked and assistant.pretrained.coder.thought_marks is None:
+        warn("this model cannot think: its chat template and its tokens mark no thoughts")
+    answer = partial(assistant.answer, sampling=sampling, tokens_max=tokens_max, thinking=thinking)
+    _converse(answer, message, system, tokens_max)
+
+
+def _converse(
+    ask: "Callable[..., ChatAnswer]", message: str | None, system: str | None, tokens_max: int
+) -> None:
     is_typed = message is None and sys.stdin.isatty()
-    on_text = (lambda _: None) if current().is_json else say_piece
     history = [] if system is None else [{"role": "system", "content": system}]
     lines = _read_typed() if is_typed else _read_piped()
     for text in filter(None, map(str.strip, lines)) if message is None else [message]:
         asked = [*history, {"role": "user", "content": text}]
         try:
-            answer = assistant.answer(asked, sampling, tokens_max, on_text)
+            with show_growing() as listeners:
+                answer = ask(asked, **listeners)
         except (Invalid, Unavailable, KeyboardInterrupt) as fault:
             if not is_typed or (isinstance(fault, Unavailable) and not fault.has(Trait.AGAIN)):
                 raise
@@ -127,7 +165,8 @@ def chat(
             warn(*why, "the model will not remember this message")
             continue
         _end_answer(answer, tokens_max)
-        history = [*asked, {"role": "assistant", "content": answer.text}]
+        said = {"content": answer.text, "reasoning_content": answer.reasoning_content}
+        history = [*asked, {"role": "assistant", **said}]
 
 
 def is_pretrained(model: str) -> bool:
@@ -176,7 +215,7 @@ def _read_piped() -> Iterator[str]:
 
 def _end_answer(answer: "ChatAnswer", tokens_max: int) -> None:
     if current().is_json:
-        emit_json(asdict(answer))
+        emit_json(answer.as_json())
         return
     say()
     if not answer.is_complete:

@@ -6,6 +6,7 @@ import sys
 import types
 import typing
 from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import fields, is_dataclass
 from datetime import UTC, datetime, timedelta
 from enum import IntEnum
@@ -21,7 +22,7 @@ from p2p_aios.codec.tagged import is_family
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import invariant
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, format_scaled
-from p2p_aios.system.terminal import escape, json_line, say
+from p2p_aios.system.terminal import escape, json_line, say, say_piece
 from p2p_aios.system.terminal import warn as warn
 from p2p_aios.types.learning import Score
 from p2p_aios.types.privacy import (
@@ -109,6 +110,32 @@ def emit_either(value: Any, *lines: str) -> None:
         emit_json(value)
     else:
         say(*lines)
+
+
+@contextmanager
+def show_growing() -> Iterator[dict[str, Callable[[str], None]]]:
+    """Give `on_text` and `on_thought` for one chat. The thought stays out of the output."""
+    is_thinking = False
+
+    def on_thought(piece: str) -> None:
+        nonlocal is_thinking
+        is_thinking = True
+        say_piece(piece, is_aside=True)
+
+    def end_thought() -> None:
+        nonlocal is_thinking
+        if is_thinking:
+            is_thinking = False
+            say_piece("\n\n", is_aside=True)
+
+    def on_text(piece: str) -> None:
+        end_thought()
+        say_piece(piece)
+
+    try:
+        yield {} if current().is_json else {"on_text": on_text, "on_thought": on_thought}
+    finally:
+        end_thought()
 
 
 def emit_json(value: Any) -> None:

@@ -14,7 +14,7 @@ from compute.export.manifest import BASE_FILE, read_manifest
 from compute.export.model import AllowedFamily, TrainedModel, load_model
 from compute.features.document import ClassLabel, FeaturesDocument, ImageFeature
 from compute.features.encoding import stamp_features
-from compute.hub.agents import ServedModel
+from compute.hub.served import ServedModel
 from compute.models.recipe import encode_recipe
 from compute.models.vision.family import embed_pixels, plan_recipe
 from compute.pretrained.bases import open_base

@@ -28,6 +28,7 @@ from tests.compute.pretrained import tiny
 from tests.compute.pretrained.headed import write_classifier, write_reranker
 from tests.compute.pretrained.tiny import BERT, change, write_image_model, write_pretrained
 from tests.compute.pretrained.tool_models import TAGGED, TOOLS, open_chat
+from tests.hub.thinkers import SWITCHED, write_thinker
 
 OPTED_IN = AllowedBases(brought_mib=8)
 TEXTS = [{"text": "Wörld [SEP] 北京"}, {"text": "long " * 99}, {"text": "\ud800"}, {"text": 3}]
@@ -46,6 +47,11 @@ CASES = {
         [CHAT | {"tools": TOOLS, "tool_choice": "required", "max_tokens": 60}],
     ),
     "qwen2": ("chat", lambda path: write_pretrained(path, tiny.QWEN2), CHATS),
+    "thinker": (
+        "chat",
+        lambda path: write_thinker(path, SWITCHED),
+        [CHAT | {"enable_thinking": True, "schema": {}, "logit_bias": {"H": 1}, "max_tokens": 9}],
+    ),
 }
 
 

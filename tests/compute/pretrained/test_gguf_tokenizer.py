@@ -142,7 +142,7 @@ def test_qwen3_answers_without_thinking():
     source = "{% if enable_thinking is false %}<call>{% endif %}"
     metadata = CASES["qwen2"] | {"tokenizer.chat_template": source}
     assert chat(coder_of(metadata | {"general.architecture": "qwen3"}), "") == [CALL]
-    assert chat(coder_of(metadata), "") == []
+    assert chat(coder_of(metadata | {"general.architecture": "qwen2"}), "") == []
 
 
 @both

@@ -64,6 +64,9 @@ class Dictation:
     def __init__(self, tokens: list[int]) -> None:
         self._tokens = tokens
 
+    def adjust(self, logits, _tokens):
+        return logits
+
     def choose(self, _logits, place: int) -> int:
         return self._tokens[place]
 

@@ -154,9 +154,9 @@ async def test_a_circle_through_mcp_ends(chat, monkeypatch):
     monkeypatch.setattr(opening, "FIRST_CONTACT_S_MAX", 0)
     depths, run = [], Toolbox.run
 
-    async def run_noted(toolbox, call, depth, until_s):
+    async def run_noted(toolbox, call, depth, *more):
         depths.append(depth)
-        return await run(toolbox, call, depth, until_s)
+        return await run(toolbox, call, depth, *more)
 
     monkeypatch.setattr(Toolbox, "run", run_noted)
     async with open_shop([]) as url:

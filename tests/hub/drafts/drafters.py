@@ -45,7 +45,7 @@ class Oracle:
         logits = self._decoder.next_logits(draft.tokens.tolist(), KeyValueCache())
         if draft.allowed is not None:
             logits = restrict(logits, draft.allowed)
-        return draft.sampling.choose(logits, len(draft.tokens))
+        return draft.sampling.choose(draft.sampling.adjust(logits, draft.tokens), len(draft.tokens))
 
 
 class Stutterer:

@@ -33,9 +33,11 @@ from tests.hub.schema_cases import SCHEMAS
 from tests.hub.serving import open_hub
 from tests.hub.test_overflow import pretrained as pretrained
 from tests.hub.test_written_answers import asking
+from tests.hub.thinkers import ALWAYS, SWITCHED, write_thinker
 from tests.rpc.world import ALICE
 
 CONTEXT = 400
+THINK = 260
 
 
 @pytest.fixture(scope="module")
@@ -95,17 +97,42 @@ def draw_question(rng):
     return ModelQuestion(skill, canonical(given), rng.randrange(99), version=4)
 
 
+def draw_thinking(rng):
+    """With the samplers. The bias lets a random model begin and end its thoughts."""
+    question = draw_question(rng)
+    added = {
+        "top_k": rng.choice([0, 1, 20]),
+        "min_p": rng.choice([0, 0.2]),
+        "repeat_penalty": rng.choice([1, 1.5]),
+        "presence_penalty": rng.choice([0, 1.5]),
+        "frequency_penalty": rng.choice([0, -0.5, 0.5]),
+        "repeat_last_n": rng.choice([2, 64]),
+        "logit_bias": [
+            [THINK, rng.choice([3, 6])],
+            [THINK + 1, rng.choice([0, 4])],
+            ["\n", 2],
+            ["#", False],
+        ],
+    }
+    if question.skill is Skill.CHAT:
+        added["max_tokens"] = rng.choice([9, 30, 30])
+        added["enable_thinking"] = rng.choice([True, True, True, False])
+        added["reasoning_budget_tokens"] = rng.choice([None, 0, 3, 4, 9])
+    return replace(question, input=canonical(json.loads(question.input) | added), version=5)
+
+
 def converse(engine, questions, seed=0):
     """For each question its stream and its last step. They come one after another, and overlap."""
     rng, waiting = random.Random(seed), list(enumerate(questions))
-    streams, last = [""] * len(questions), {}
+    streams, thoughts, last = [""] * len(questions), [""] * len(questions), {}
     while len(last) < len(questions):
         added = dict([waiting.pop(0)] if waiting and rng.random() < 0.3 else [])
         callers = {number: rng.choice([b"a", b"b"]) for number in added}
         for number, step in engine.step(added, (), callers).items():
             streams[number] += step.piece
+            thoughts[number] += step.thought
             if step.digest or step.fault:
-                last[number] = replace(step, piece=streams[number])
+                last[number] = replace(step, piece=streams[number], thought=thoughts[number])
     return last
 
 
@@ -121,6 +148,30 @@ def test_hostile_drafts_change_no_answer(models, use, monkeypatch, arithmetic, s
     engine, passes = Engine(model.base, arithmetic), count_passes(monkeypatch)
     assert converse(engine, questions, seed + 1) == plain
     assert any(2 < len(pieces[0]) < 6 for pieces in passes[engine._writer._decoder])
+
+
+@pytest.mark.parametrize(("seed", "template"), [(0, ALWAYS), (1, SWITCHED)], ids=["open", "switch"])
+def test_hostile_drafts_change_no_thought_and_no_sampler(
+    tmp_path, use, monkeypatch, seed, template
+):
+    folder = write_thinker(tmp_path, template, is_scripted=False, max_position_embeddings=CONTEXT)
+    model, rng = open_base(str(folder)), random.Random(seed)
+    questions = [draw_thinking(rng) for _ in range(40)]
+    use()
+    plain, assistant = converse(Engine(model.base), questions), sdk.Assistant(model)
+    outputs = [(step, step.output) for step in plain.values() if step.output]
+    assert sum(bool(step.thought and step.piece) for step, _ in outputs) >= 3
+    for step, output in outputs:
+        assert (step.thought, step.piece) == (output.get("reasoning_content", ""), output["text"])
+    sampling = TokenSampling(1, 0.9, seed, 20, 0.01, 1.2, 1, 0.5, logit_bias=((THINK, 2),))
+    asked = {"sampling": sampling, "tokens_max": 30, "thinking": sdk.Thinking(True, 9)}
+    said = assistant.answer(chat("ab"), **asked)
+
+    use(*hostile(model, seed))
+    engine, passes = Engine(model.base), count_passes(monkeypatch)
+    assert converse(engine, questions, seed + 1) == plain
+    assert any(2 < len(pieces[0]) < 6 for pieces in passes[engine._writer._decoder])
+    assert sdk.Assistant(model).answer(chat("ab"), **asked) == said
 
 
 @pytest.mark.parametrize("arithmetic", [1, 2, 3])
