@@ -50,6 +50,11 @@ class FormatEntry:
     """The newest. It must still run all earlier ones."""
     own_tasks: Mapping[str, str] = field(default_factory=dict)
     """Its own class for a task, if its models need other rows or give other columns."""
+    takes_other_tasks: bool = True
+    """False if its models can read only the rows of `own_tasks`."""
+
+    def runs(self, name: str, task: TaskEntry) -> bool:
+        return task.skill in self.skills and (self.takes_other_tasks or name in self.own_tasks)
 
 
 _Entry = TypeVar("_Entry", TaskEntry, FormatEntry)
@@ -60,6 +65,7 @@ A batch file of OpenAI for /v1/embeddings gives a row for each text, with its cu
 
 \b
 aios job run embed texts.csv --text text --model OWNER/NAME -o vectors.parquet
+aios job run embed texts.csv --text text --model model.onnx -o vectors.parquet
 aios job run embed photos/ --model facebook/dinov2-small -o vectors.parquet
 """
 _PREDICT_HELP: Final = """Predict the label of each row of a table, or of each image.
@@ -124,9 +130,14 @@ FORMATS: Final = {
     ),
     "onnx": FormatEntry(
         "compute.formats.onnx.model:OnnxModel",
-        (Skill.CLASSIFY,),
+        (Skill.EMBED, Skill.CLASSIFY, Skill.RERANK),
         version=2,
-        own_tasks={"predict": "compute.formats.onnx.predicting:GraphPredictTask"},
+        own_tasks={
+            "embed": "compute.formats.onnx.encoders.tasks:EncoderGraphTask",
+            "predict": "compute.formats.onnx.predicting:GraphPredictTask",
+            "rerank": "compute.formats.onnx.encoders.tasks:EncoderGraphTask",
+        },
+        takes_other_tasks=False,
     ),
     "transformers": FormatEntry(
         "compute.formats.transformers.model:TransformersModel",
@@ -153,7 +164,7 @@ def list_engines() -> ListedEngines:
         EngineId(f"{task_name}/{format_name}", task.version, format.version)
         for task_name, task in list_tasks().items()
         for format_name, format in formats.items()
-        if task.skill in format.skills
+        if format.runs(task_name, task)
     ]
     engines.sort(key=lambda engine: engine.task not in TASKS or engine.format not in FORMATS)
     engines.insert(0, TRAINING_ENGINE)
@@ -186,7 +197,7 @@ def require_engine(engine: EngineId) -> None:
     """Refuse an engine that this program lacks. Raises as `find_task`."""
     task, format = find_task(engine.task), find_format(engine.format)
     newest = EngineId(engine.name, task.version, format.version)
-    if task.skill not in format.skills or not newest.covers(engine):
+    if not format.runs(engine.task, task) or not newest.covers(engine):
         why = f"the engine {engine.title} needs a newer AIOS, or a newer package; update this one"
         raise Invalid("unknown_engine", why)
 

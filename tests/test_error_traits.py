@@ -15,6 +15,7 @@ from tests.sources import PACKAGES, nodes_of, python_files, shown
 
 pytestmark = pytest.mark.xdist_group("sources")
 BY_CODE = {
+    "compute/answers/formats.py": "only what no architecture runs is looked for as a graph",
     "compute/export/figures.py": "why an update was paid, or not",
     "compute/formats/onnx/importing/refusal.py": "a trial's ceiling is no fault of a node",
     "compute/formats/onnx/sandboxed.py": "lists the causes that a sandbox is believed",

@@ -60,12 +60,7 @@ class EmbedSkill(TransformerSkill):
         self.encoder.embed([[0]])
 
     def read(self, arguments: Json) -> Json:
-        check_names(arguments, self.input_schema["properties"])
-        rest = dict(arguments)
-        option = {"truncate": rest.pop("truncate")} if "truncate" in rest else {}
-        if not isinstance(option.get("truncate", False), bool):
-            raise malformed("`truncate` must be true or false", "truncate")
-        return read_text(rest) | option
+        return read_embedded(arguments, self.input_schema)
 
     def from_text(self, text: str) -> Json:
         return {"text": text}
@@ -95,6 +90,21 @@ class EmbedSkill(TransformerSkill):
         arguments, rule = asked.arguments, asked.question.embedding
         tokens, is_cut = self.encode(arguments["text"], rule or FIRST_RULE)
         if is_cut and not arguments.get("truncate", rule is not None):
-            why = f"a text may have at most {len(tokens)} tokens; `truncate` cuts a longer one"
-            raise Invalid("context_exceeded", why)
+            raise too_long(len(tokens))
         return tokens, is_cut
+
+
+def read_embedded(arguments: Json, schema: Json) -> Json:
+    """Read a text to embed. Raises Invalid(`question_malformed`)."""
+    check_names(arguments, schema["properties"])
+    rest = dict(arguments)
+    option = {"truncate": rest.pop("truncate")} if "truncate" in rest else {}
+    if not isinstance(option.get("truncate", False), bool):
+        raise malformed("`truncate` must be true or false", "truncate")
+    return read_text(rest) | option
+
+
+def too_long(tokens: int) -> Invalid:
+    """Make the error for a text that may not be cut."""
+    why = f"a text may have at most {tokens} tokens; `truncate` cuts a longer one"
+    return Invalid("context_exceeded", why)

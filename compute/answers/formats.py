@@ -84,6 +84,11 @@ class OpenedModel(ABC):
     def recognizes(cls, name: str) -> bool:
         """Tell whether a user's `--model` means this format. It must be quick."""
 
+    @classmethod
+    def is_published(cls, _name: str, _use: ModelUse, /) -> bool:
+        """Tell whether it can open a name of Hugging Face in place of the default format."""
+        return False
+
     @classmethod  # noqa: B027
     def check_name(cls, name: str) -> None:
         """Refuse a file that must be converted first, and say how. Raises Invalid."""
@@ -165,13 +170,35 @@ def _recognize(name: str, formats: Mapping[str, FormatEntry]) -> str | None:
 
 def open_model(name: str, use: ModelUse) -> OpenedModel:
     """Open the model that a user names. Raises Invalid(`pretrained_misfit`), and as its format."""
-    format = recognize_format(name) or DEFAULT_FORMAT
+    format = recognize_format(name)
+    if not format and use.recorded and use.recorded.blobs:
+        format = find_published(name, use)  # Its safetensors may have begun to run since.
+    if format:
+        return open_in_format(format, name, use)
+    try:
+        return open_in_format(DEFAULT_FORMAT, name, use)
+    except Invalid as fault:
+        if fault.code != "pretrained_unsupported" or not (format := find_published(name, use)):
+            raise
+    return open_in_format(format, name, use)
+
+
+def find_published(name: str, use: ModelUse) -> str | None:
+    """Find another format than the default one in which Hugging Face has a model."""
+    for format, entry in FORMATS.items():
+        if use.skill in (None, *entry.skills) and load_code(entry.code).is_published(name, use):
+            return format
+    return None
+
+
+def open_in_format(format: str, name: str, use: ModelUse) -> OpenedModel:
+    """Open a model whose format is known. Raises as `open_model`."""
     entry = find_format(format)
     if use.skill is not None and use.skill not in entry.skills:
         load_code(entry.code).check_name(name)
         raise cannot(use.skill, format)
     model: OpenedModel = load_code(entry.code).open(name, use)
-    return replace(model, format=format)
+    return model if model.format == format else replace(model, format=format)
 
 
 def load_spec(
@@ -193,6 +220,6 @@ def check_model_file(name: str) -> None:
 
 def cannot(skill: Skill, format: str = "") -> Invalid:
     """Make the error for a model that lacks a skill."""
-    only = {"gguf": "a GGUF file only writes text, and", "onnx": "an ONNX model only predicts, and"}
+    only = {"gguf": "a GGUF file only writes text, and", "onnx": "an ONNX model"}
     subject = only.get(format, "this model")
     return Invalid("pretrained_misfit", f"{subject} cannot {skill.name.lower()}")

@@ -7,13 +7,21 @@ id covers its format, too. So programs that lack the format still read the recei
 from dataclasses import replace
 from typing import Final
 
-from compute.answers.formats import ModelUse, OpenedModel, load_spec, open_model, recognize_format
+from compute.answers.formats import (
+    ModelUse,
+    OpenedModel,
+    find_published,
+    load_spec,
+    open_in_format,
+    recognize_format,
+)
 from compute.answers.skills import canonical
-from compute.engines import FORMATS, TRANSFORMER_FORMATS, VERSION_MAX, find_format
+from compute.engines import TASKS, TRANSFORMER_FORMATS, VERSION_MAX, find_format
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, require
 from p2p_aios.types.agents import AgentModel
+from p2p_aios.types.answers import Skill
 from p2p_aios.types.brought import count_brought_mib
 from p2p_aios.types.engines import EngineId, EngineSpec
 from p2p_aios.types.pretrained import NONE_ALLOWED, PretrainedBase
@@ -33,7 +41,7 @@ def claimed_base(model: OpenedModel) -> PretrainedBase:
 
 def agent_model(model: OpenedModel) -> AgentModel:
     """Describe a model for the entry of an agent."""
-    (task,) = FORMATS[AGENT_FORMAT].own_tasks
+    task = next(name for name, entry in TASKS.items() if entry.skill is Skill.CLASSIFY)
     engine = EngineId(f"{task}/{model.format}", 1, model.version)
     mib = count_brought_mib(model.format, model.blobs)
     spec = EngineSpec(engine, model.settings, model.cids, brought_mib=mib)
@@ -63,13 +71,13 @@ def open_claimed(base: PretrainedBase, name: str, use: ModelUse) -> OpenedModel 
     """Open a user's copy of a model that is no transformer, in the version that has answered.
 
     None if it is another model. Raises Invalid: `unknown_model`, `receipt_too_new`, and as
-    `open_model`.
+    `open_in_format`.
     """
-    if (format := recognize_format(name)) is None:
+    if (format := recognize_format(name) or find_published(name, use)) is None:
         raise unknown_format(name)
     if format in TRANSFORMER_FORMATS:
         return None
-    return find_claimed(open_model(name, use), base.id)
+    return find_claimed(open_in_format(format, name, use), base.id)
 
 
 def find_claimed(copy: OpenedModel, id: Hash) -> OpenedModel | None:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from compute.answers.receipts import AnswerReceipt
-from compute.answers.skills import Json, malformed
+from compute.answers.skills import TOKENS, Json, malformed
 from p2p_aios.types.answers import Skill
 
 
@@ -28,11 +28,12 @@ def rank(inputs: Sequence[Json], outputs: Sequence[Json], top_n: int | None) -> 
 
 def rank_results(receipts: Sequence[AnswerReceipt], top_n: object) -> list[Json]:
     """What these receipts prove. Raises Invalid(`question_malformed`) if they are of no ranking."""
-    shared = receipts[0].input | {"document": ""}
+    of_document = {"document": "", TOKENS: None}
+    shared = receipts[0].input | of_document
     for receipt in receipts:
         has_score = type(receipt.output.get("score")) in (int, float)
         is_scored = receipt.claim.skill is Skill.RERANK and has_score
-        if not is_scored or receipt.input | {"document": ""} != shared:
+        if not is_scored or receipt.input | of_document != shared:
             raise malformed("the receipts are not the scores for one query, with the same limits")
     inputs, outputs = [own.input for own in receipts], [own.output for own in receipts]
     return rank(inputs, outputs, read_top(top_n))

@@ -44,23 +44,15 @@ class RerankSkill(HeadSkill):
     )
 
     def read(self, arguments: Json) -> Json:
-        """A document may be blank: a search can find one, and the others still need their ranks."""
         check_names(arguments, _TEXTS | _LIMITS if self.version >= 4 else _TEXTS)
-        if not isinstance(query := arguments.get("query"), str) or not query.strip():
-            raise malformed("`query` must be a text that is not blank", "query")
-        if not isinstance(document := arguments.get("document"), str):
-            raise malformed("`document` must be a text", "document")
-        limits = {name: read_number(arguments, name, schema) for name, schema in _LIMITS.items()}
-        # One that cuts nothing more is left out, so that older programs can check the receipt.
-        binding = {name: most for name, most in limits.items() if most and most < self.head.tokens}
-        return {"query": query, "document": document, **binding}
+        return read_pair(arguments, self.head.tokens)
 
     def differs_in_4(self, read: Json, /) -> bool:
         has_limit = any(name in read for name in _LIMITS)
         return has_limit or any(self.coder.has_names(read[name]) for name in _TEXTS)
 
     def from_text(self, text: str) -> Json:
-        return parse_object(text, "a reranker needs `query` and `document`, so a message to it")
+        return parse_pair(text)
 
     def encode(
         self,
@@ -88,3 +80,23 @@ class RerankSkill(HeadSkill):
             | ({"is_cut": True} if pair.is_cut else {})
             for score, pair in zip(self.scores(pairs).tolist(), pairs, strict=True)
         ]
+
+
+def read_pair(arguments: Json, tokens: int) -> Json:
+    """Read a question to a model that takes so many tokens. Raises Invalid(`question_malformed`).
+
+    A document may be blank: a search can find one, and the others still need their ranks.
+    """
+    if not isinstance(query := arguments.get("query"), str) or not query.strip():
+        raise malformed("`query` must be a text that is not blank", "query")
+    if not isinstance(document := arguments.get("document"), str):
+        raise malformed("`document` must be a text", "document")
+    limits = {name: read_number(arguments, name, schema) for name, schema in _LIMITS.items()}
+    # One that cuts nothing more is left out, so that older programs can check the receipt.
+    binding = {name: most for name, most in limits.items() if most and most < tokens}
+    return {"query": query, "document": document, **binding}
+
+
+def parse_pair(message: str) -> Json:
+    """Read the message of a person. Raises Invalid(`question_malformed`)."""
+    return parse_object(message, "a reranker needs `query` and `document`, so a message to it")

@@ -26,7 +26,7 @@ TEXT: Final = {"type": "string"}
 FIRST_RULE: Final = EmbeddingRule(Pooling.MEAN, EMBEDDED_TOKENS_MAX, True)
 """Of a question or a model folder that names none."""
 TOKENS: Final = "text_tokens"
-"""Beside `text`, for a model whose tokenizer only the hub runs. They alone determine the output."""
+"""Beside texts, for a model whose tokenizer only the hub runs. They alone determine the output."""
 PIXELS: Final = "pixels"
 PIXELS_BYTES_MAX: Final = 3 << 19
 """Of an input that has only an image. Only up to `LONG_INPUT_BYTES_MAX` can it be disputed."""

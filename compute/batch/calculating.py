@@ -57,8 +57,11 @@ def choose_model(
 
 
 def make_task(name: str, version: int, model: OpenedModel) -> RowTask:
-    """Give a task its model. Raises as `find_task`."""
-    code = find_format(model.format).own_tasks.get(name) or find_task(name).code
+    """Give a task its model. Raises Invalid(`pretrained_misfit`), and as `find_task`."""
+    format = find_format(model.format)
+    if not (format.takes_other_tasks or name in format.own_tasks):
+        raise Invalid("pretrained_misfit", f"the format {model.format} has no task {name}")
+    code = format.own_tasks.get(name) or find_task(name).code
     task: RowTask = load_code(code)(name, version, model)
     return task
 

@@ -178,7 +178,7 @@ class HubAgent:
 
     async def read(self, skill: ModelSkill, given: Json) -> Json:
         """`ModelSkill.read`, in a thread if it compiles a grammar or runs a tokenizer."""
-        if (tokenize := getattr(skill, "tokenize", None)) and "text" in given:
+        if (tokenize := getattr(skill, "tokenize", None)) and given.keys() & {"text", "query"}:
             given = await trio.to_thread.run_sync(tokenize, given, limiter=self._readers)
         if skill.skill is Skill.CHAT and given.keys() & {"schema", "tools"}:
             return await trio.to_thread.run_sync(skill.read, given, limiter=self._readers)

@@ -1,6 +1,6 @@
 """The front door for opening pretrained models."""
 
-from compute.pretrained.alternatives import FOR_CHATS, FOR_IMAGES
+from compute.pretrained.alternatives import FOR_CHATS, FOR_IMAGES, nearest_to
 from compute.pretrained.bases import (
     OnStep,
     accept_bases,
@@ -18,11 +18,22 @@ from compute.pretrained.brought.packing import name_in_outputs, pack_folder
 from compute.pretrained.brought.unpacking import unpack_folder
 from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import FAMILIES, PREPROCESSOR, read_settings, write_config
-from compute.pretrained.embedding import embedding_rule
-from compute.pretrained.files import open_pretrained
+from compute.pretrained.embedding import (
+    embedding_rule,
+    read_modules,
+    read_processing,
+    read_sentence_settings,
+)
+from compute.pretrained.files import open_pretrained, open_snapshot
 from compute.pretrained.gguf.names import is_gguf_name
-from compute.pretrained.heads import CROSS_ENCODER
-from compute.pretrained.model import CheckModel, Pretrained, watching_loads
+from compute.pretrained.hashes import FileHasher
+from compute.pretrained.heads import (
+    CROSS_ENCODER,
+    class_named_in,
+    has_one_output,
+    scores_by_sigmoid,
+)
+from compute.pretrained.model import CheckModel, FindFile, Pretrained, watching_loads
 from compute.pretrained.pairs import EncodedPair
 from compute.pretrained.room import check_memory, memory_bytes
 from compute.pretrained.sharing import is_in_memory, load_shared

@@ -14,7 +14,12 @@ from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 _FOLDER: Final = re.compile(r"\w[\w.-]{0,100}", re.ASCII)
 _MODULES: Final = ["Transformer", "Pooling", "Normalize"]
-_POOLINGS: Final = {pooling.name.lower(): pooling for pooling in Pooling}
+_POOLINGS: Final = {
+    "mean": Pooling.MEAN,
+    "cls": Pooling.CLS,
+    "max": Pooling.MAX,
+    "lasttoken": Pooling.LAST,
+}
 _OLD_MODE: Final = re.compile(r"pooling_mode_(\w+?)(?:_tokens?)?")
 """Older versions write a truth value for each mode."""
 _HARMLESS: Final = ("padding", "pad_to_multiple_of", "return_tensors")
@@ -42,17 +47,13 @@ def embedding_rule(
     with pretrained.further_files(renew) as fetch:
         if (listing := fetch("modules.json")) is None:
             return EmbeddingRule(Pooling.MEAN, _read_length(pretrained, fetch, {}), False)
-        folders = _read_modules(listing)
-        whole = read_settings(fetch("config_sentence_transformers.json"))
-        if whole.get("truncate_dim"):
-            raise unsupported("it shortens its vectors (truncate_dim)")
-        settings = read_settings(fetch("sentence_bert_config.json"))
-        _check_texts_stay(pretrained, whole, settings)
-        if (pooling := fetch(f"{folders[1]}/config.json")) is None:
-            raise malformed(f"{folders[1]}/config.json is missing")
-        tokens = _read_length(pretrained, fetch, settings)
-        rule = EmbeddingRule(_read_pooling(pooling), tokens, len(folders) == len(_MODULES))
-        if rule == stated or (length := _read_processing(settings)) is None:
+        pooling, normalizes = read_modules(listing, fetch)
+        if pooling is Pooling.LAST:
+            raise unsupported("its pooling is lasttoken, which is only for decoders")
+        settings = read_sentence_settings(fetch)
+        _check_case(pretrained, settings)
+        rule = EmbeddingRule(pooling, _read_length(pretrained, fetch, settings), normalizes)
+        if rule == stated or (length := read_processing(settings)) is None:
             return rule
         return replace(rule, tokens=min(length, pretrained.architecture.context))
 
@@ -71,26 +72,55 @@ def check_cross_encoder(pretrained: Pretrained) -> None:
             raise unsupported(f"its modules are {', '.join(kinds)[:120]}, not only Transformer")
         whole = read_settings(fetch("config_sentence_transformers.json"))
         settings = read_settings(fetch("sentence_bert_config.json"))
-        _check_texts_stay(pretrained, whole, settings)
+        _check_prompts(whole)
+        _check_case(pretrained, settings)
         activation = whole.get("activation_fn")
         if activation and is_sigmoid(activation) != head.has_sigmoid:
             raise unsupported("its id does not cover its activation; open the model again")
-        tokens = _read_processing(settings) or _read_length(pretrained, fetch, settings)
+        tokens = read_processing(settings) or _read_length(pretrained, fetch, settings)
         if min(tokens, pretrained.architecture.context) != head.tokens:
             raise unsupported(f"it cuts a pair to {tokens} tokens, but not by model_max_length")
 
 
-def _check_texts_stay(
-    pretrained: Pretrained, whole: dict[str, Any], settings: dict[str, Any]
-) -> None:
+def read_modules(listing: Path, fetch: FindFile) -> tuple[Pooling, bool]:
+    """Find the pooling, and whether vectors are normalised. listing: modules.json.
+
+    Raises Invalid: `pretrained_unsupported`, `pretrained_malformed`.
+    """
+    kinds, folders = _list_modules(listing)
+    if kinds not in (_MODULES[:2], _MODULES):
+        raise unsupported(f"its modules are {', '.join(kinds)[:120]}, not {', '.join(_MODULES)}")
+    if folders[0] or not _FOLDER.fullmatch(folders[1]):
+        raise unsupported("by modules.json, its transformer or its pooling lies elsewhere")
+    if (pooling := fetch(f"{folders[1]}/config.json")) is None:
+        raise malformed(f"{folders[1]}/config.json is missing")
+    return _read_pooling(pooling), kinds == _MODULES
+
+
+def read_sentence_settings(fetch: FindFile) -> dict[str, Any]:
+    """Read sentence_bert_config.json, unless texts or vectors are changed in another way.
+
+    Raises as `read_modules`.
+    """
+    whole = read_settings(fetch("config_sentence_transformers.json"))
+    if whole.get("truncate_dim"):
+        raise unsupported("it shortens its vectors (truncate_dim)")
+    _check_prompts(whole)
+    return read_settings(fetch("sentence_bert_config.json"))
+
+
+def _check_prompts(whole: dict[str, Any]) -> None:
     prompts = whole.get("prompts")
     if isinstance(prompts, dict) and prompts.get(str(whole.get("default_prompt_name"))):
         raise unsupported("it puts a prompt before each text (default_prompt_name)")
+
+
+def _check_case(pretrained: Pretrained, settings: dict[str, Any]) -> None:
     if settings.get("do_lower_case") and not _ignores_case(pretrained):
         raise unsupported("it has do_lower_case, but its tokenizer keeps capitals")
 
 
-def _read_processing(settings: dict[str, Any]) -> int | None:
+def read_processing(settings: dict[str, Any]) -> int | None:
     """The `max_length` among the arguments that newer versions pass to the tokenizer."""
     try:
         groups = {**(settings.get("processing_kwargs") or {})}
@@ -113,16 +143,6 @@ def _list_modules(path: Path) -> tuple[list[str], list[str]]:
         raise malformed("modules.json must be a list of objects")
     kinds = [re.sub(r"^sentence_transformers\.(\w+\.)*", "", str(m.get("type"))) for m in modules]
     return kinds, [str(own.get("path", "")) for own in modules]
-
-
-def _read_modules(path: Path) -> list[str]:
-    """The folder of each."""
-    kinds, folders = _list_modules(path)
-    if kinds not in (_MODULES[:2], _MODULES):
-        raise unsupported(f"its modules are {', '.join(kinds)[:120]}, not {', '.join(_MODULES)}")
-    if folders[0] or not _FOLDER.fullmatch(folders[1]):
-        raise unsupported("by modules.json, its transformer or its pooling lies elsewhere")
-    return folders
 
 
 def _read_pooling(path: Path) -> Pooling:

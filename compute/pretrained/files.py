@@ -113,15 +113,20 @@ def open_pretrained(
             "unknown_pretrained", "a model is a folder with config.json, and this is no folder"
         )
     else:
-        # Imported here: a folder needs no client of the hub.
-        from compute.pretrained.hub import HubSnapshot
-
-        snapshot = HubSnapshot(name, hasher)
+        snapshot = open_snapshot(name, hasher)
         with _pointing_to_gguf(partial(_suggest_types, snapshot)):
             pretrained = _download(snapshot, hasher, parameters_max, check)
     if check is not None:
         check(pretrained)
     return pretrained
+
+
+def open_snapshot(name: str, hasher: FileHasher) -> "HubSnapshot":
+    """Make the `HubSnapshot` of a name. Raises as that."""
+    # Imported here: a folder needs no client of the hub.
+    from compute.pretrained.hub import HubSnapshot
+
+    return HubSnapshot(name, hasher)
 
 
 def _download(

@@ -62,17 +62,14 @@ def read_head(
             f"it has a head ({tensor}) of {named[:60] or 'no named class'}, and only the heads of "
             "an encoder's …ForSequenceClassification run"
         )
-    classes, activation = (
-        _read_classes(config),
-        saved.get("activation_fn") or _named_activation(config),
-    )
+    classes, activation = _read_classes(config), _find_activation(config, saved)
     problem = config.get("problem_type") or "single_label_classification"
     is_cross_encoder = len(classes) == 1 and activation is not None
     if problem != "single_label_classification" and not is_cross_encoder:
         raise unsupported(
             f"its problem_type is {str(problem)[:40]}, not single_label_classification"
         )
-    has_sigmoid = len(classes) == 1 and (activation is None or is_sigmoid(activation))
+    has_sigmoid = len(classes) == 1 and scores_by_sigmoid(config, saved)
     has_types = sizes.token_types > 1 and _gives_types(config, tokenizer)
     tokens = read_length(tokenizer, sizes.context)
     return PretrainedHead(layout, classes, tokens, has_sigmoid, has_types)
@@ -83,6 +80,12 @@ def has_one_output(config: Settings) -> bool:
     names = config.get("id2label")
     count = len(names) if isinstance(names, dict) else config.get("num_labels")
     return count == 1 and class_named_in(config).endswith("ForSequenceClassification")
+
+
+def scores_by_sigmoid(config: Settings, saved: Settings) -> bool:
+    """Whether a cross-encoder's score is the sigmoid of its logit. Raises as `is_sigmoid`."""
+    activation = _find_activation(config, saved)
+    return activation is None or is_sigmoid(activation)
 
 
 def changes_activation(config: Settings, saved: Settings) -> bool:
@@ -138,6 +141,10 @@ def _read_classes(config: Settings) -> tuple[str, ...]:
     if len(set(classes)) < count:
         raise malformed("id2label has the same name for two classes")
     return tuple(classes)
+
+
+def _find_activation(config: Settings, saved: Settings) -> object:
+    return saved.get("activation_fn") or _named_activation(config)
 
 
 def _named_activation(config: Settings) -> object:

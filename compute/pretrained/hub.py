@@ -203,7 +203,8 @@ class HubSnapshot:
         """Ask for the hash and the size of a file. None if it is absent, or the cache has it."""
         # Not the library's `.no_exist`: a wrong answer of a mirror would mislead it for ever.
         absent = self._cache / ".aios_absent" / self.commit / file
-        if not self._is_renewed and ((self.folder / file).is_file() or absent.exists()):
+        is_absent = absent.exists() or (self._noted_files and file not in self._noted_files)
+        if not self._is_renewed and ((self.folder / file).is_file() or is_absent):
             return None
         if file not in self._offers:
             if (found := self._ask(self.commit, file)) is None:
@@ -214,6 +215,13 @@ class HubSnapshot:
             else:
                 self._offers[file] = etag, found.size
         return self._offers[file]
+
+    @cached_property
+    def _noted_files(self) -> list[str]:
+        """All files of the commit, if `remember` has stored their list."""
+        with suppress(OSError, Unavailable):
+            return _parse_listing((self._cache / ".aios_files" / self.commit).read_bytes())[1]
+        return []
 
     def _get_listing(self, revision: str) -> bytes:
         def get() -> bytes:

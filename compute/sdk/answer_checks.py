@@ -298,9 +298,10 @@ def _recompute_file(
     on_progress: Callable[[str, float], None],
 ) -> AnswerVerification:
     if file is None:
-        why = "the receipt has only the hash of its model; give the model's file with --model"
+        why = "the receipt has only the hash of its model; give its file or its name with --model"
         raise Unavailable("model_folder_missing", why)
-    model = open_claimed(base, os.fspath(file), ModelUse(on_progress=on_progress))
+    skill = receipt.claim.skill if receipt.claim.skill in (Skill.EMBED, Skill.RERANK) else None
+    model = open_claimed(base, os.fspath(file), ModelUse(skill, on_progress))
     if model is None:
         why = f"{file} is not the model that the receipt names"
         return replace(verification, differences=(*verification.differences, why))

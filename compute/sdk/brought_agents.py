@@ -12,6 +12,7 @@ from compute.answers.api import (
     load_brought,
     open_model,
     recognize_format,
+    skills_of,
 )
 from compute.answers.skills import TOKENS
 from p2p_aios.errors import Invalid, Unavailable, require
@@ -101,7 +102,8 @@ def list_uncovered(entry: AgentRecord, receipt: AnswerReceipt) -> list[str]:
 
 def compare_tokens(receipt: AnswerReceipt, model: OpenedModel) -> tuple[str, ...] | None:
     """Find out whether the signed tokens are those of the texts. None without a tokenizer."""
-    if (tokenize := getattr(model.list_skills()[0], "tokenize", None)) is None:
+    skill = skills_of(model).get(receipt.claim.skill)
+    if (tokenize := getattr(skill, "tokenize", None)) is None:
         return None
     for input in (own.input for own in receipt.batch if own.has_hub_tokens):
         if tokenize({name: input[name] for name in input if name != TOKENS}) != input:

@@ -17,7 +17,7 @@ from p2p_aios.types.batches import (
 )
 from p2p_aios.types.engines import EngineId, EnginePart, EngineSpec
 from p2p_aios.types.model import ModelSpec
-from p2p_aios.types.pretrained import EmbeddingRule
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 _PRETRAINED: Final = "transformers"
 _TRAINED: Final = "trained"
@@ -52,6 +52,8 @@ def model_of(spec: EngineSpec) -> BatchModel | None:
             rule = schema.decode_as(_PretrainedSettings, spec.settings)
             model = BatchModel(task, spec.base, None, rule, *versions)
     except Invalid:
+        return None
+    if rule and rule.pooling is Pooling.LAST:
         return None
     return model if spec_of(model) == spec else None
 

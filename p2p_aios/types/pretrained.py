@@ -5,7 +5,7 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import Since
+from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
@@ -58,12 +58,14 @@ class PretrainedBase:
         return ":" in self.name
 
 
+@members_since(6, "LAST")
 class Pooling(IntEnum):
     """How the vectors of a text's tokens become one."""
 
     MEAN = 1
     CLS = 2
     MAX = 3
+    LAST = 4
 
 
 @dataclass(frozen=True, slots=True)

@@ -58,6 +58,8 @@ class EmbedTask(EncoderTask):
         return EmbeddingRequests(path, options, self.skill.width, self.request_reader)
 
     def _count_tokens(self, text: str) -> int:
-        """A model without a rule of pooling has no tokens."""
+        """A model has no tokens unless it has a rule of pooling, or its skill counts them."""
+        if count := getattr(self.skill, "count_tokens", None):
+            return int(count(text))
         rule = self.model.embedding
         return len(self.skill.encode(text, rule)[0]) if rule else 0

@@ -6,4 +6,6 @@ their ceiling and `layout`, and `columns` writes the output.
 
 At a worker, `predicting` turns rows into `results`. `sandboxed` runs the `canonical` graph for it,
 and for the `skill` that answers an agent's `questions`.
+
+`encoders` embed and rerank with a graph, and `published` fetches one from Hugging Face.
 """

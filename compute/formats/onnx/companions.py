@@ -48,14 +48,19 @@ from compute.formats.onnx.tokens import (
     follow_settings,
     read_first_tokens,
 )
-from compute.formats.onnx.unread import check_image_files, check_text_files, describe_unread
+from compute.formats.onnx.unread import (
+    check_image_files,
+    check_text_files,
+    check_text_outputs,
+    describe_unread,
+)
 from compute.images.shaping import ImageShaping
 from compute.pretrained.api import PREPROCESSOR, read_settings
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import number_repeats
 
-_NAMES: Final = (
+NAMES: Final = (
     *(CONFIG, PREPROCESSOR, FEATURES_FILE),
     *(TOKENIZER, TOKENIZER_CONFIG, SENTENCE_CONFIG, SPECIAL_TOKENS),
 )
@@ -93,6 +98,8 @@ class Companions:
     """Of the format, by whose rules the files and rows are read."""
     notes: tuple[str, ...] = ()
     """Where the results may differ from those of the original model, and why."""
+    output_notes: tuple[str, ...] = ()
+    """Those of them that do not hold for embeddings and the scores of a reranker."""
     first: "Companions | None" = None
     """The same files by the rules of version 1."""
 
@@ -112,9 +119,8 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     if not 0 < len(imported.inputs) <= CELLS_MAX or not 0 < len(imported.outputs) <= OUTPUTS_MAX:
         why = f"a model needs 1 to {CELLS_MAX:,} inputs, and 1 to {OUTPUTS_MAX} outputs"
         raise Invalid("graph_unsupported", why)
-    home = file.absolute().parent
-    folders = [home.parent, home] if home.name == "onnx" else [home]
-    files = {name: at / name for at in folders for name in _NAMES if os.path.isfile(at / name)}
+    folders, output_notes = list_folders(file), tuple[str, ...]()
+    files = {name: path for name in NAMES if (path := find_companion(file, name))}
     first = _read_first(file, files, imported)
     document, tokens, notes = first.document, first.tokens, list[str]()
     texts = list_text_categories(first.categories, document.inputs, VERSION)
@@ -122,7 +128,8 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     if tokens is not None:
         written = json.loads(files[TOKENIZER].read_bytes())
         tokens = follow_settings(tokens, files, written)
-        notes += check_text_files(folders, tokens, written, [own.name for own in imported.outputs])
+        output_notes = tuple(check_text_outputs(folders, [own.name for own in imported.outputs]))
+        notes += [*check_text_files(folders, tokens, written), *output_notes]
     elif first.shaping is not None:
         settings = rename_keys(read_settings(files[PREPROCESSOR]))
         document = replace(document, shades=read_shades(settings))
@@ -131,8 +138,25 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     if _decides_by_votes(imported):
         notes.append(_BY_VOTES)
     return replace(
-        first, document=document, tokens=tokens, version=VERSION, notes=tuple(notes), first=first
+        first,
+        document=document,
+        tokens=tokens,
+        version=VERSION,
+        notes=tuple(notes),
+        output_notes=output_notes,
+        first=first,
     )
+
+
+def list_folders(file: Path) -> list[Path]:
+    """List where the companions of a graph may lie. The last folder wins."""
+    home = file.absolute().parent
+    return [home.parent, home] if home.name == "onnx" else [home]
+
+
+def find_companion(file: Path, name: str) -> Path | None:
+    """Find one file that belongs to a graph."""
+    return next(filter(os.path.isfile, (at / name for at in reversed(list_folders(file)))), None)
 
 
 def _read_first(file: Path, files: dict[str, Path], imported: ImportedModel) -> Companions:

@@ -11,10 +11,14 @@ from compute.exact.graph.form import COST_MAX, FORMAT_VERSION, RANK_MAX, TEXT, T
 from compute.exact.graph.meter import count_values
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.pretrained import Pooling
 
 VERSION: Final = FORMAT_VERSION
-"""Of the format. Version 1 lacks `ConvInteger`, and makes other inputs of some values and texts."""
+"""Of the format. Version 1 lacks `ConvInteger` and `GraphEncoder`, and makes other inputs of some
+values and texts."""
 ROW_BYTES_MAX: Final = 6 << 20
 """Of a row, and of its result. An image of 800 × 1,333 pixels fits, with its mask."""
 DOCUMENT_BYTES_MAX: Final = 4 << 20
@@ -47,6 +51,9 @@ class InputSource(IntEnum):
     """Rows × colours × height × width."""
     PIXELS_LAST = 4
     """Rows × height × width × colours."""
+
+
+_OF_TEXTS: Final = {InputSource.TOKENS, InputSource.MASK}
 
 
 class ScoreKind(IntEnum):
@@ -116,6 +123,22 @@ class GraphOutput:
 
 
 @dataclass(frozen=True, slots=True)
+class GraphEncoder:
+    """How one output of a graph becomes an embedding, or the score of a reranker."""
+
+    skill: Skill
+    output: _Place
+    width: Annotated[int, Range(1, CLASSES_MAX)]
+    """Of a vector. A score is a vector of one number."""
+    tokens: Annotated[int, Range(0, 1 << 24)]
+    """A text or a pair is cut after so many. 0 for images."""
+    pooling: Pooling | None = None
+    """None if the graph gives one vector, and not one for each token."""
+    normalizes: bool = False
+    has_sigmoid: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class GraphDocument:
     """The first blob of a model."""
 
@@ -131,9 +154,14 @@ class GraphDocument:
     For version 2, those for each column of the wider inputs of texts may follow."""
     searches: bool = False
     """Whether shapes depend on values. An output's first axis may then count finds, not rows."""
+    encoder: Annotated[GraphEncoder | None, Since(6)] = None
 
     def counts_finds(self, output: GraphOutput) -> bool:
         return self.searches and (output.axes is None or output.axes[:1] == (None,))
+
+    @property
+    def has_pixels(self) -> bool:
+        return any(own.has_pixels for own in self.inputs)
 
     def count_cells(self) -> int:
         return sum(own.size if own.is_text else 1 for own in self.inputs)
@@ -208,6 +236,15 @@ def read_document(blob: bytes) -> GraphDocument:
             has_shades = len(document.shades) == SHADES_BYTES and own.dtype.kind == "f"
             _require(has_shades or own.dtype == np.uint8, "pixels must become floats or bytes")
     _require(document.count_cells() <= CELLS_MAX, f"a row may have {CELLS_MAX:,} inputs and texts")
+    if encoder := document.encoder:
+        sources = {own.source for own in inputs}
+        reads_texts = InputSource.TOKENS in sources and sources <= _OF_TEXTS
+        if encoder.skill is Skill.RERANK:
+            _require(reads_texts and encoder.width == 1, "a reranker gives one score for two texts")
+        else:
+            _require(encoder.skill is Skill.EMBED, "an encoder embeds or reranks")
+            _require(reads_texts or document.has_pixels, "an encoder takes texts or images")
+        _require(encoder.output < len(document.outputs), "its encoder reads no output")
     return document
 
 

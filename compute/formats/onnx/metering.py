@@ -11,7 +11,7 @@ import numpy as np
 
 from compute.answers.skills import parse_object
 from compute.batch.api import ColumnRows, RowBlock, named_pass, tell_share
-from compute.exact.graph.form import COST_MAX, Tensor
+from compute.exact.graph.form import COST_MAX, Cost, Tensor
 from compute.exact.graph.program import Outcome
 from compute.formats.onnx.document import (
     ROW_BYTES_MAX,
@@ -23,7 +23,7 @@ from compute.formats.onnx.document import (
 from compute.formats.onnx.layout import find_layout
 from compute.formats.onnx.outcomes import count_text_work
 from compute.formats.onnx.results import ResultCodec
-from compute.formats.onnx.rows import cells_of_objects, decode_cells
+from compute.formats.onnx.rows import cells_of_objects, decode_cells, without_mark
 from p2p_aios.errors import Invalid, require
 
 if TYPE_CHECKING:
@@ -67,12 +67,10 @@ def fit_model(model: "OnnxModel", blocks: Iterable[RowBlock]) -> "OnnxModel":
     work = max(_bound_work(samples), 2 * max(map(count_text_work, outputs)))
     if searches:
         work = 2 * work + (_BOXES_WORK if "NonMaxSuppression" in operators else 0)
-    terms = RowTerms(
-        min(COST_MAX.work, work),
-        min(COST_MAX.memory_bytes, 4 * memory + _ROOM_BYTES),
-        ROW_BYTES_MAX,
-        find_layout(document, outputs),
-    )
+    ceiling = Cost(min(COST_MAX.work, work), min(COST_MAX.memory_bytes, 4 * memory + _ROOM_BYTES))
+    if document.encoder:
+        return model.with_ceiling(ceiling)
+    terms = RowTerms(*ceiling, ROW_BYTES_MAX, find_layout(document, outputs))
     terms = replace(terms, result_bytes=_bound_result(document, terms, samples, searches))
     notes = require(model.beside, "only who has opened a model fits it").notes
     if count := sum(_is_contradictory(document, terms.layout, own) for own in outputs):
@@ -124,7 +122,7 @@ def _try_rows(model: "OnnxModel", rows: Sequence[bytes]) -> Iterator[_Sample]:
     document, work, has_result = model.document, 0, False
     for done, row in enumerate(rows):
         tell_share(done / len(rows))
-        cells = cells_of_objects(document, [parse_object(row, "a row")])
+        cells = cells_of_objects(document, [without_mark(parse_object(row, "a row"))])
         ((_, feeds),) = decode_cells(document, cells)
         (outcome,) = model.run(feeds)
         yield _Sample(tuple(x.shape for x in feeds), outcome)

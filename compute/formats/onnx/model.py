@@ -14,14 +14,16 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, cast
 
-from compute.answers.api import ModelUse, OpenedModel
+from compute.answers.api import AGENT_FORMAT, ModelUse, OpenedModel
 from compute.answers.skills import Json, ModelSkill
 from compute.exact.graph.form import COST_MAX, Cost, Graph, Tensor
 from compute.features.api import inputs_of
 from compute.formats.onnx.document import (
     ROW_BYTES_MAX,
     ROW_WORK_MIN,
+    VERSION,
     GraphDocument,
+    GraphEncoder,
     RowTerms,
     encode_document,
     read_document,
@@ -30,6 +32,7 @@ from compute.formats.onnx.document import (
 from compute.formats.onnx.foreign import refuse_foreign
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, require
+from p2p_aios.types.answers import Skill
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.pretrained import AllowedBases
@@ -64,6 +67,8 @@ class OnnxModel(OpenedModel):
     """Makes what AIOS 0.14 made of the same files, if that differs."""
     refit: "Callable[[OnnxModel], OnnxModel] | None" = field(default=None, repr=False)
     """Fits that to the same input as this model."""
+    is_plain: bool = True
+    """Whether an agent also gives the outputs of an encoder as they are."""
 
     runs_as_opened = True
 
@@ -75,33 +80,62 @@ class OnnxModel(OpenedModel):
         return path.suffix.lower() == ".onnx"
 
     @classmethod
+    def is_published(cls, name: str, use: ModelUse, /) -> bool:
+        from compute.formats.onnx.published import has_graph
+
+        return has_graph(name, use)
+
+    @classmethod
     def check_name(cls, name: str) -> None:
         with suppress(OSError):
             refuse_foreign(Path(name))
 
     @classmethod
     def open(cls, name: str, use: ModelUse) -> Self:
-        """Import it. Raises Invalid(`unknown_model`), and as `import_onnx`, `read_companions`."""
-        from compute.formats.onnx.companions import read_companions
-        from compute.formats.onnx.importing import import_onnx
-        from compute.formats.onnx.importing.corrections import correct_graph
+        """Import it, perhaps after a download.
 
-        if (file := _find_file(Path(name))) is None:
+        Raises Invalid(`unknown_model`), and as `import_onnx`, `read_companions`, `make_encoder`
+        and `fetch_graph`.
+        """
+        from compute.formats.onnx.published import fetch_graph
+
+        if file := _find_file(Path(name)):
+            model = cls._read(file, os.path.basename(os.path.abspath(name)), use)
+        elif published := fetch_graph(name, use):
+            with published.naming_faults():
+                model = cls._read(published.file, published.title, use, is_fetched=True)
+            model = model.with_fields(notes=(published.note, *model.notes))
+        else:
             raise Invalid("unknown_model", f"there is no file {name}")
-        use.on_progress("reading the model", 0)
-        imported = import_onnx(file)
-        beside = read_companions(file, imported)
-        graph = imported.graph if beside.is_ours else correct_graph(imported)
-        title, label = os.path.basename(os.path.abspath(name)), imported.metadata.get("label", "")
-        model = cls._pack(graph, beside, title, label)
-        first = replace(beside.first or beside, notes=(_FORMER,))
-        differs = graph is not imported.graph or first.document != beside.document
-        if model.graph_version == 1 and (differs or model.version > 1):
-            model = replace(model, former=partial(cls._pack, imported.graph, first, title, label))
         if use.recorded:
             own = model if use.recorded.blobs == model.cids else model.find_former()
             if own and use.recorded.blobs == own.cids:
                 return own.with_terms(read_terms(use.recorded.settings, own.document))
+        return model
+
+    @classmethod
+    def _read(cls, file: Path, title: str, use: ModelUse, is_fetched: bool = False) -> Self:
+        from compute.formats.onnx.companions import read_companions
+        from compute.formats.onnx.encoders.choosing import fills_masks, make_encoder
+        from compute.formats.onnx.importing import import_onnx
+        from compute.formats.onnx.importing.corrections import correct_graph
+
+        use.on_progress("reading the model", 0)
+        # AIOS 0.14 has served the plain outputs of each local graph, so these stay.
+        is_plain = use.skill is Skill.CLASSIFY or (use.skill is None and not is_fetched)
+        imported = import_onnx(file, drops_head=not is_plain and fills_masks(file))
+        beside = read_companions(file, imported)
+        graph = imported.graph if beside.is_ours else correct_graph(imported)
+        label = imported.metadata.get("label", "")
+        model = cls._pack(graph, beside, title, label).with_fields(is_plain=is_plain)
+        first = beside.first or beside
+        differs = graph is not imported.graph or first.document != beside.document
+        differs |= model.version > 1
+        if use.skill is not Skill.CLASSIFY:
+            model = cast(Self, make_encoder(model, file, use.skill))
+        if is_plain and model.graph_version == 1 and (differs or model.document.encoder):
+            first = replace(first, notes=(_FORMER,) if differs else beside.notes)
+            return model.with_fields(former=partial(cls._pack, imported.graph, first, title, label))
         return model
 
     @classmethod
@@ -115,6 +149,7 @@ class OnnxModel(OpenedModel):
         version = max(beside.needed_version, graph_version)
         model = cls(
             title=title,
+            format=AGENT_FORMAT,
             blobs=(blob, *encode_graph(graph)),
             version=version,
             oldest_version=version,
@@ -139,6 +174,8 @@ class OnnxModel(OpenedModel):
         if len(blobs) < 2 or spec.base is not None:
             raise Invalid("job_inputs", "the model needs a document and a graph, and no base")
         document = read_document(blobs[0])
+        if document.encoder and spec.engine.format_version < VERSION:
+            raise Invalid("graph_malformed", "an encoder needs version 2 of the format")
         terms = read_terms(spec.settings, document)
         return cls(blobs=blobs, document=document, terms=terms).with_terms(terms)
 
@@ -146,6 +183,12 @@ class OnnxModel(OpenedModel):
         cells = self.document.count_cells() + len(self.document.outputs)
         work = max(terms.work, ROW_WORK_MIN, CELL_WORK * cells)
         return self.with_fields(terms=terms, settings=schema.encode(terms), row_work=work)
+
+    def with_encoder(self, encoder: GraphEncoder) -> Self:
+        document = read_document(blob := encode_document(replace(self.document, encoder=encoder)))
+        model = self.with_fields(document=document, blobs=(blob, *self.blobs[1:]))
+        terms = replace(self.terms, result_bytes=4 * encoder.width)
+        return model.with_terms(terms).with_version(VERSION)
 
     def with_version(self, version: int) -> Self:
         return self.with_fields(version=version, oldest_version=version)
@@ -168,7 +211,7 @@ class OnnxModel(OpenedModel):
         if self.former is None:
             return None
         try:
-            former = self.former().with_fields(format=self.format)
+            former = self.former()
             return cast(Self, self.refit(former) if self.refit else former)
         except Invalid:  # AIOS 0.14 has refused the model, or this input.
             return None
@@ -213,7 +256,12 @@ class OnnxModel(OpenedModel):
     def list_skills(self) -> list[ModelSkill]:
         from compute.formats.onnx.skill import make_skill
 
-        return [make_skill(self)]
+        if self.document.encoder is None:
+            return [make_skill(self)]
+        from compute.formats.onnx.encoders.skills import make_encoder_skill
+
+        own = make_encoder_skill(self)
+        return [make_skill(self), own] if self.is_plain else [own]
 
     def read_input(self, input: Json) -> list[Tensor]:
         """Check a question. Raises as `read_question`."""

@@ -41,8 +41,8 @@ SLICE_WORK: Final = 1 << 36
 BLOCK_ROWS: Final = 1 << 16
 
 
-class GraphPredictTask(TableTask):
-    """All its versions give the same results."""
+class GraphTask(TableTask):
+    """What all tasks of this format share. All their versions give the same results."""
 
     @property
     def rows_together(self) -> int:
@@ -52,6 +52,18 @@ class GraphPredictTask(TableTask):
     def knows_work(self) -> bool:
         return True
 
+    def load(self) -> None:
+        _ = self._model.program
+
+    def estimate_result_bytes(self, _row: bytes) -> int:
+        return self._model.terms.result_bytes + FRAME_BYTES
+
+    @property
+    def _model(self) -> OnnxModel:
+        return cast(OnnxModel, self.model)
+
+
+class GraphPredictTask(GraphTask):
     def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
         """Workers get finished inputs. If version 1 makes the same ones, all of them can run it."""
         reader = RequestReader.THIRD if self.needs_types(path, options) else RequestReader.SECOND
@@ -83,9 +95,6 @@ class GraphPredictTask(TableTask):
         rows_max = min(BLOCK_ROWS, 1 + BLOCK_BYTES // self._model.terms.result_bytes)
         return read_input(self.open_input(path, options, notes), self._model.companions, rows_max)
 
-    def load(self) -> None:
-        _ = self._model.program
-
     def calculate(self, rows: Sequence[Json]) -> Sequence[RowResult]:
         return self._calculate(cells_of_objects(self._model.document, rows))
 
@@ -93,9 +102,6 @@ class GraphPredictTask(TableTask):
         if isinstance(rows, ColumnRows):
             return self._calculate(cells_of_table(self._model.document, rows.table))
         return super().calculate_slice(rows)
-
-    def estimate_result_bytes(self, _row: bytes) -> int:
-        return self._model.terms.result_bytes + FRAME_BYTES
 
     def estimate_rows(self, rows: Sequence[bytes]) -> NDArray[np.int64]:
         if not isinstance(rows, ColumnRows):
@@ -107,10 +113,6 @@ class GraphPredictTask(TableTask):
         features = self._features if self.reads_types else None
         typed = features if features and has_own_type(features) else None
         return GraphColumns(self._model.document, self._model.terms, options, typed)
-
-    @property
-    def _model(self) -> OnnxModel:
-        return cast(OnnxModel, self.model)
 
     @property
     def _features(self) -> FeaturesDocument | None:

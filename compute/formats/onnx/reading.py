@@ -24,14 +24,19 @@ from compute.features.api import naming_cell
 from compute.features.cells import as_text
 from compute.formats.onnx.cells import InputReader, RowErrors
 from compute.formats.onnx.document import (
-    ROW_BYTES_MAX,
     GraphDocument,
     GraphInput,
     InputSource,
     number_type,
 )
 from compute.formats.onnx.matching import match_columns
-from compute.formats.onnx.rows import TOO_LARGE, encode_cells, encode_single, list_keys
+from compute.formats.onnx.rows import (
+    TOO_LARGE,
+    encode_cells,
+    encode_numbers,
+    is_too_large,
+    list_keys,
+)
 from compute.formats.onnx.values import describe_input, describe_range, fit_shape, narrow
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
 from p2p_aios.errors import Invalid
@@ -57,7 +62,7 @@ def read_input(source: TableInput, model: "Companions", rows_max: int) -> Questi
         if is_archive or source.options.columns:
             why = "with its preprocessor_config.json beside it, this model takes only images"
             raise Invalid("pretrained_misfit", why)
-        encode = partial(_encode_image, model.document)
+        encode = partial(encode_image, model.document)
         return source.read_pixels(model.shaping, encode, rows_max)
     if is_archive:
         return _read_archive(source, model.document, rows_max)
@@ -124,7 +129,7 @@ def _read_texts(
         except Invalid as fault:
             return RowError(fault.code, fault.message)
         cut += is_cut
-        return _encode_row(tensors)
+        return encode_numbers(tensors)
 
     with source.open() as table:
         (names,) = find_columns(model, table.header, source.options, source.notes)
@@ -138,7 +143,16 @@ def _read_texts(
         source.notes.append(f"texts that are cut at {tokens.context:,} tokens: {cut:,}")
 
 
-def _encode_image(document: GraphDocument, pixels: Pixels) -> bytes | RowError:
+def encode_image(document: GraphDocument, pixels: Pixels) -> bytes | RowError:
+    """Write the row of an image that has its final size."""
+    try:
+        return encode_numbers(feed_image(document, pixels))
+    except Invalid as fault:
+        return RowError(fault.code, fault.message)
+
+
+def feed_image(document: GraphDocument, pixels: Pixels) -> list[Tensor]:
+    """Make the inputs for such an image, as they travel. Raises Invalid(`image_unsupported`)."""
     tensors, (height, width, _) = list[Tensor](), pixels.shape
     for own in document.inputs:
         x = (pixels.transpose(2, 0, 1) if own.source is InputSource.PIXELS else pixels)[np.newaxis]
@@ -146,20 +160,9 @@ def _encode_image(document: GraphDocument, pixels: Pixels) -> bytes | RowError:
             x = np.broadcast_to(np.uint8(1), own.shape or (1, height, width))
         if not own.takes(x.shape):
             why = f"it becomes {height} × {width} pixels, but the model takes {describe_input(own)}"
-            return RowError("image_unsupported", why)
+            raise Invalid("image_unsupported", why)
         tensors.append(x)
-    return _encode_row(tensors)
-
-
-def _encode_row(numbers: Sequence[Tensor]) -> bytes | RowError:
-    if _is_too_large(sum(x.nbytes for x in numbers)):
-        return TOO_LARGE
-    cells = ",".join(f'"{key}":"{cell}"' for key, cell in enumerate(encode_single(numbers)))
-    return f"{{{cells}}}".encode()
-
-
-def _is_too_large(size_bytes: int) -> bool:
-    return 4 * size_bytes > 3 * ROW_BYTES_MAX
+    return tensors
 
 
 def _read_archive(source: TableInput, document: GraphDocument, rows_max: int) -> Questions:
@@ -167,7 +170,7 @@ def _read_archive(source: TableInput, document: GraphDocument, rows_max: int) ->
     arrays, kept = _load_arrays(source, inputs)
     shapes = [fit_shape(own, x.shape[1:]) for own, x in zip(inputs, arrays, strict=True)]
     size = sum(x[:1].size * own.sent_dtype.itemsize for own, x in zip(inputs, arrays, strict=True))
-    if _is_too_large(size):
+    if is_too_large(size):
         raise Invalid(TOO_LARGE.code, f"{TOO_LARGE.message}, in base64")
     count, step = len(arrays[0]), min(rows_max, 1 + BLOCK_BYTES // max(1, size))
     for start in range(0, count, step):

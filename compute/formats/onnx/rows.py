@@ -3,6 +3,8 @@
 Each text of an input is a cell. Any other input is one cell such as `1,20:…`, with its shape and
 its little-endian values in base64. Zeros fill them to a multiple of three bytes, so that many cells
 are coded at once. A worker thus parses no number, no image and no tokenizer.
+
+The row of an encoder also has the key `CUT` if its text was cut, so that its result can say so.
 """
 
 import math
@@ -22,6 +24,7 @@ from compute.exact.quantize import Int64s
 from compute.formats.onnx.document import ROW_BYTES_MAX, GraphDocument, GraphInput, InputSource
 
 TOO_LARGE: Final = RowError("question_too_large", f"a row may have {ROW_BYTES_MAX >> 20} MiB")
+CUT: Final = "cut"
 _HEAD: Final = re.compile(r"([0-9]{1,7}(,[0-9]{1,7}){0,7})?:")
 RowCells = Sequence[Sequence[str]]
 """Of some rows, column by column."""
@@ -50,6 +53,26 @@ def encode_cells(x: Tensor) -> list[pa.Array]:
 def encode_single(tensors: Sequence[Tensor]) -> list[str]:
     """Write the cells of one row."""
     return [column[0].as_py() for x in tensors for column in encode_cells(x[np.newaxis])]
+
+
+def encode_numbers(tensors: Sequence[Tensor], is_cut: bool = False) -> bytes | RowError:
+    """Write one row that has no inputs of texts."""
+    if is_too_large(sum(x.nbytes for x in tensors)):
+        return TOO_LARGE
+    cells = [f'"{key}":"{cell}"' for key, cell in enumerate(encode_single(tensors))]
+    if is_cut:
+        cells.append(f'"{CUT}":""')
+    return f"{{{','.join(cells)}}}".encode()
+
+
+def is_too_large(size_bytes: int) -> bool:
+    """Tell whether so many bytes of numbers exceed a row, in base64."""
+    return 4 * size_bytes > 3 * ROW_BYTES_MAX
+
+
+def without_mark(row: Json) -> Json:
+    """Take the cells of a row that may have `CUT`."""
+    return {key: cell for key, cell in row.items() if key != CUT}
 
 
 def cells_of_table(document: GraphDocument, table: pa.Table) -> RowCells:

@@ -1,4 +1,4 @@
-"""The one skill of an ONNX model.
+"""The skill that gives the outputs of an ONNX model.
 
 What `read` accepts and `answer` gives follows from the model's blobs alone, because a validator has
 nothing else. Tokenizer and resizing work before that, and a receipt has their results.
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from compute.exact.graph.form import Tensor
     from compute.formats.onnx.companions import Companions
 
-_CUT: Final = "truncated"
+CUT: Final = "truncated"
 _WORDS: Final = {"": None, "True": True, "False": False}
 _JSON_TYPES: Final = {"f": ["number", "null"], "O": ["string", "null"], "b": "boolean"}
 
@@ -76,7 +76,7 @@ class AskedModel(Protocol):
 def make_skill(model: AskedModel) -> "GraphSkill":
     """Choose the skill by what the model takes. Raises as `ShapedSquare`."""
     inputs = model.document.inputs
-    if any(own.has_pixels for own in inputs):
+    if model.document.has_pixels:
         return ImageGraphSkill(model)
     if any(own.source is InputSource.TOKENS for own in inputs):
         return TextGraphSkill(model) if model.beside else TokenGraphSkill(model)
@@ -194,7 +194,7 @@ class TokenGraphSkill(GraphSkill):
 
     def __init__(self, model: AskedModel) -> None:
         super().__init__(model)
-        self.output_schema["properties"][_CUT] = {"type": "boolean"}
+        self.output_schema["properties"][CUT] = {"type": "boolean"}
 
     def read(self, arguments: Json) -> Json:
         """It ignores nothing, so no receipt can show a text that is not marked as tokenized."""
@@ -202,15 +202,9 @@ class TokenGraphSkill(GraphSkill):
             check_names(arguments, [own.name for own in self._inputs])
             return super().read(arguments)
         check_names(arguments, ["text", TOKENS])
-        if not isinstance(tokens := arguments.get(TOKENS), dict):
-            raise malformed(
-                "the model's tokenizer is not here; give the tokens, and no text", "text"
-            )
+        tokens = check_tokens(self._model.document, arguments.get(TOKENS))
         # A deeply nested value could pass here and fail at a validator, which costs the bond.
         read_text({"text": arguments["text"]})
-        check_names(tokens, [*(own.name for own in self._inputs), _CUT])
-        if tokens.get(_CUT, True) is not True:
-            raise malformed(f"`{_CUT}` can only be true", TOKENS)
         super().read(tokens)
         return arguments
 
@@ -219,7 +213,7 @@ class TokenGraphSkill(GraphSkill):
         return tokens if isinstance(tokens, dict) else arguments
 
     def _output(self, asked: ReadQuestion, answer: Json) -> Json:
-        return super()._output(asked, answer) | {_CUT: _CUT in self._feed(asked.arguments)}
+        return super()._output(asked, answer) | {CUT: CUT in self._feed(asked.arguments)}
 
 
 class TextGraphSkill(TokenGraphSkill):
@@ -241,8 +235,7 @@ class TextGraphSkill(TokenGraphSkill):
         encode_input(read := read_text(arguments))
         with self._lock:
             tensors, is_cut = self._tokens.encode([read["text"]])
-        tokens = {own.name: x[0].tolist() for own, x in zip(self._inputs, tensors, strict=True)}
-        return read | {TOKENS: tokens | ({_CUT: True} if is_cut else {})}
+        return read | {TOKENS: name_tokens(self._model.document, tensors, is_cut)}
 
 
 class ImageGraphSkill(GraphSkill):
@@ -284,6 +277,22 @@ class ImageGraphSkill(GraphSkill):
                 raise malformed(f"the model takes no image of {side} × {side} pixels", PIXELS)
             tensors[own.name] = x
         return tensors
+
+
+def name_tokens(document: GraphDocument, tensors: Sequence[Tensor], is_cut: bool) -> Json:
+    """Write the `TOKENS` of a question."""
+    tokens = {own.name: x[0].tolist() for own, x in zip(document.inputs, tensors, strict=True)}
+    return tokens | ({CUT: True} if is_cut else {})
+
+
+def check_tokens(document: GraphDocument, tokens: Any) -> Json:
+    """Check the names in the `TOKENS` of a question. Raises Invalid(`question_malformed`)."""
+    if not isinstance(tokens, dict):
+        raise malformed("the model's tokenizer is not here; give the tokens, and no text", "text")
+    check_names(tokens, [*(own.name for own in document.inputs), CUT])
+    if tokens.get(CUT, True) is not True:
+        raise malformed(f"`{CUT}` can only be true", TOKENS)
+    return tokens
 
 
 def _names_of(own: GraphInput, arguments: Json, inputs: Collection[str]) -> list[str]:

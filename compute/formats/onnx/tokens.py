@@ -15,7 +15,9 @@ CONFIG: Final = "config.json"
 TOKENIZER: Final = "tokenizer.json"
 TOKENIZER_CONFIG: Final = "tokenizer_config.json"
 SENTENCE_CONFIG: Final = "sentence_bert_config.json"
+MODULES: Final = "modules.json"
 SPECIAL_TOKENS: Final = "special_tokens_map.json"
+MASK: Final = "attention_mask"
 _USUAL_CONTEXT: Final = 512
 _PADDING_LEFT: Final = ("CodeLlama", "Cohere", "Gemma", "Llama", "Siglip2", "XLNet")
 """The classes of tokenizers whose default that is in transformers."""
@@ -48,12 +50,17 @@ class TextTokens:
     """Empty: where the coder cuts by itself."""
     lowers: bool = False
 
-    def encode(self, texts: Sequence[str]) -> tuple[list[Tensor], bool]:
-        """Also tell whether it was cut. Raises Invalid(`text_malformed`)."""
+    def encode(
+        self, texts: Sequence[str], second_max: int | None = None
+    ) -> tuple[list[Tensor], bool]:
+        """Also tell whether it was cut. Raises Invalid(`text_malformed`).
+
+        second_max: the most tokens of the second text of a pair.
+        """
         coder, context, side, padding = self.coder, self.context, self.cut_side, self.padding
         texts = [text.lower() for text in texts] if self.lowers else texts
         if len(texts) == 2:
-            pair = coder.encode_pair(texts[0], texts[1], context, reads_names=True, side=side)
+            pair = coder.encode_pair(texts[0], texts[1], context, second_max, True, side)
             tokens, types, is_cut = pair.tokens, pair.types, pair.is_cut
         else:
             (tokens,), cut = coder.encode_texts(texts, context, reads_names=True, side=side)
@@ -62,7 +69,7 @@ class TextTokens:
         values = {
             "input_ids": padded,
             "position_ids": [*range(len(padded))],
-            "attention_mask": padding.fill([1] * len(tokens), 0),
+            MASK: padding.fill([1] * len(tokens), 0),
             "token_type_ids": padding.fill(types, padding.type),
         }
         return [np.array([values[own.name]], own.sent_dtype) for own in self.inputs], is_cut
@@ -129,7 +136,7 @@ def _read_padding(
     length, multiple = max(own.size for own in tokens.inputs), 1
     if not length and "siglip" in f"{named} {config.get('model_type')}".lower():
         length = tokens.context  # It reads the last place, whatever that holds.
-    if not length and all(own.name != "attention_mask" for own in tokens.inputs):
+    if not length and all(own.name != MASK for own in tokens.inputs):
         strategy = stated.get("strategy")
         length = _count(strategy.get("Fixed")) if isinstance(strategy, dict) else 0
         multiple = _count(settings.get("pad_to_multiple_of") or stated.get("pad_to_multiple_of"))

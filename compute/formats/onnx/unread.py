@@ -12,6 +12,8 @@ from typing import Any, Final
 
 from compute.formats.onnx.tokens import (
     CONFIG,
+    MASK,
+    MODULES,
     SENTENCE_CONFIG,
     TOKENIZER,
     TOKENIZER_CONFIG,
@@ -45,7 +47,7 @@ def describe_unread(name: str, keys: Sequence[str]) -> list[str]:
 
 
 def check_text_files(
-    folders: Sequence[Path], tokens: TextTokens, written: Mapping[str, Any], outputs: Sequence[str]
+    folders: Sequence[Path], tokens: TextTokens, written: Mapping[str, Any]
 ) -> Iterator[str]:
     """Make the notes for a model that reads texts. written: the content of tokenizer.json."""
     settings = _read(folders, TOKENIZER_CONFIG)
@@ -61,17 +63,22 @@ def check_text_files(
     keys = [key for key, value in _read(folders, SENTENCE_CONFIG).items() if value]
     yield from describe_unread(SENTENCE_CONFIG, [key for key in keys if key not in _OF_SENTENCES])
     config = _read(folders, CONFIG)
-    keys = [key for key in _AFTER_LOGITS if "Sigmoid" in str(config.get(key))]
-    yield from describe_unread(CONFIG, keys)
     if _read(folders, "added_tokens.json").keys() - tokens.coder.added_tokens.values():
         yield f"AIOS does not add the tokens of added_tokens.json, which {TOKENIZER} lacks"
     if _read(folders, name := "config_sentence_transformers.json").get("default_prompt_name"):
         yield from describe_unread(name, ["default_prompt_name"])
-    is_masked = any(own.name == "attention_mask" for own in tokens.inputs)
+    is_masked = any(own.name == MASK for own in tokens.inputs)
     names = settings.get("pad_token"), written.get("padding"), tokens.padding.token
     if tokens.padding.length and not (is_masked or any(names) or "pad_token_id" in config):
         yield "no file beside the model names a token for padding, so it gets the token 0"
-    has_modules = any(os.path.isfile(at / "modules.json") for at in folders)
+
+
+def check_text_outputs(folders: Sequence[Path], outputs: Sequence[str]) -> Iterator[str]:
+    """Make the notes for the steps after the graph, which only an encoder follows."""
+    config = _read(folders, CONFIG)
+    keys = [key for key in _AFTER_LOGITS if "Sigmoid" in str(config.get(key))]
+    yield from describe_unread(CONFIG, keys)
+    has_modules = any(os.path.isfile(at / MODULES) for at in folders)
     if has_modules and "sentence_embedding" not in outputs:
         yield "AIOS gives the outputs of the graph, without the pooling of modules.json"
 

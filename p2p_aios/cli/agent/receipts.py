@@ -53,7 +53,8 @@ def verify_answer(
 
     The node must prove the agent and the model. Without a node of that chain, the proofs come from
     a folder with the agent's name, from the receipt, or from --hub. A pretrained model has no
-    proofs: --recompute downloads it, unless the hub serves a file, which you give with --model.
+    proofs: --recompute downloads it, unless the hub serves a file or an ONNX graph, which you name
+    with --model.
     Status 1 means that the receipt is false, or does not fit the model that you gave, or is no
     receipt. Status 3: its model is not to be had.
 

@@ -58,8 +58,8 @@ class BatchFlags:
         typer.Option(
             "--model",
             metavar="MODEL",
-            help="A folder, or OWNER/NAME of Hugging Face. For predictions also an ONNX file. For "
-            "chats also a GGUF file, or OWNER/NAME:TYPE.",
+            help="A folder, an ONNX file, or OWNER/NAME of Hugging Face. For chats also a GGUF "
+            "file, or OWNER/NAME:TYPE.",
         ),
     ]
     out: Annotated[str, typer.Option("--out", "-o", metavar="FILE", help="A file, or s3://….")]

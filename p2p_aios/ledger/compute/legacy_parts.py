@@ -21,7 +21,7 @@ from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.engines import EnginePart, EngineSpec
 from p2p_aios.types.legacy_batches import released_model, released_part, translate_part
 from p2p_aios.types.model import check_model, is_exact
-from p2p_aios.types.pretrained import check_pretrained
+from p2p_aios.types.pretrained import Pooling, check_pretrained
 from p2p_aios.types.workload import check_evaluation
 
 CHATS_MAX: Final = 1024
@@ -114,6 +114,9 @@ def _check_model(model: BatchModel) -> None:
 
 def _decode(arguments: bytes) -> BatchArguments:
     try:
-        return schema.decode(BatchArguments, arguments)
+        part = schema.decode(BatchArguments, arguments)
     except Invalid as fault:
         raise Invalid("arguments_malformed", fault.message) from None
+    if part.model.embedding and part.model.embedding.pooling is Pooling.LAST:
+        raise Invalid("arguments_malformed", "a part in the released form has no such pooling")
+    return part

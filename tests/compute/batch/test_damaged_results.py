@@ -42,6 +42,7 @@ from tests.compute.fitting.small_tables import houses, plan_houses
 from tests.compute.pretrained.gguf_models import write_gguf
 from tests.jobs.inputs import write_inputs
 from tests.onnx_models.applying import CLASSIFIER, WIDE, save, table
+from tests.onnx_models.encoders import write_encoder, write_reranker
 
 SEEDS = 32
 JSON_VALUES = (
@@ -71,7 +72,7 @@ CASES = [
     *(f"{task}/{format}" for task in PRETRAINED for format in ("transformers", "folder")),
     *(f"predict/trained {it}" for it in ("grade", "sold", "price")),
     *(f"predict/onnx {it}" for it in GRAPHS),
-    *("embed/trained", "chat/trained", "chat/gguf"),
+    *("embed/trained", "chat/trained", "chat/gguf", "embed/onnx", "rerank/onnx"),
 ]
 
 
@@ -96,6 +97,10 @@ def open_case(case):
     """Returns the task, its input, and its options."""
     engine, _, variant = case.partition(" ")
     name, format = engine.split("/")
+    if format == "onnx" and not variant:
+        _, source, options = PRETRAINED[name]
+        folder = (write_encoder if name == "embed" else write_reranker)(f"{name}-graph")
+        return choose_model(name, folder).fitted_to(Path(source), options), source, options
     if format == "onnx":
         labels = {"id2label": {"0": "cat", "1": "dog"}} if variant == "logits" else None
         save(GRAPHS[variant], f"{variant}/model.onnx", **({"config": labels} if labels else {}))

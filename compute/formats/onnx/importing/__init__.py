@@ -27,6 +27,7 @@ from compute.formats.onnx.importing.assembly import Assembly, Classes
 from compute.formats.onnx.importing.drafts import list_drafts, outer_name
 from compute.formats.onnx.importing.refusal import Refusal
 from compute.formats.onnx.importing.tensors import TensorReader, read_text, refuse_pointer
+from compute.formats.onnx.importing.word_head import drop_word_head
 from compute.formats.onnx.packing import malformed
 
 
@@ -52,10 +53,16 @@ class ImportedModel:
     """The program that has written the file."""
 
 
-def import_onnx(path: Path) -> ImportedModel:
-    """Read a file, with its external data. Raises as `import_proto` and `refuse_foreign`."""
+def import_onnx(path: Path, drops_head: bool = False) -> ImportedModel:
+    """Read a file, with its external data. Raises as `import_proto` and `refuse_foreign`.
+
+    drops_head: as in `drop_word_head`.
+    """
     refuse_foreign(path)
-    return import_proto(_parse(path), path)
+    model = _parse(path)
+    if drops_head:
+        drop_word_head(model)
+    return import_proto(model, path)
 
 
 def import_proto(model: ModelProto, path: Path | None = None) -> ImportedModel:

@@ -41,7 +41,10 @@ _REMEDIES: Final = {
         "Quantize the model with quantize_dynamic(..., op_types_to_quantize=['MatMul', 'Conv'])."
     ),
     r"opset \d": "Export the model with opset 21.",
-    r" of the domain ": "Export the model without custom operators or a runtime's optimizations.",
+    r" of the domain |^SimplifiedLayerNormalization": (
+        "Export the model without custom operators or a runtime's optimizations: of published "
+        "files, take model.onnx, and none with O1 to O4, opt, fp16 or q4 in its name."
+    ),
 }
 
 
