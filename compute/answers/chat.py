@@ -29,6 +29,7 @@ from compute.answers.skills import (
     read_number,
     record,
 )
+from compute.answers.steps import has_results
 from compute.answers.thinking import (
     BUDGET,
     SWITCH,
@@ -41,7 +42,7 @@ from compute.answers.thinking import (
     without_thinking,
 )
 from compute.answers.tool_calls import CallingForm
-from compute.answers.tool_prompts import encode_question
+from compute.answers.tool_prompts import encode_question, has_dialect, syntax_of
 from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
 from compute.exact.transformer import GGUF_VERSION
@@ -212,7 +213,7 @@ class ChatSkill(WritingSkill):
     @property
     def knows_tools(self) -> bool:
         """Whether the model can decide by itself to call a tool."""
-        return self.coder.call_syntax is not None
+        return syntax_of(self.coder, self.version) is not None
 
     @property
     def can_think(self) -> bool:
@@ -221,6 +222,8 @@ class ChatSkill(WritingSkill):
     def differs_in_5(self, read: Json, output: Json | None = None, /) -> bool:
         """Without an output, it also takes arguments that are not read yet, and raises as that."""
         if super().differs_in_5(read, output) or THOUGHT in (output or {}):
+            return True
+        if (read.get("tools") or has_results(read)) and has_dialect(self.coder):
             return True
         if output is None and self.can_think:
             read = self.read(read)
@@ -264,8 +267,8 @@ class ChatSkill(WritingSkill):
         if self._may_think(read):
             answer.thought = begin_thought(coder, answer.tokens, self._thinking(read))
         if "tools" in read:
-            form = CallingForm(coder, read)
-            answer.grammar = TokenGrammar(coder, vocabulary, form.lark(self.version))
+            form = CallingForm(coder, read, self.version)
+            answer.grammar = TokenGrammar(coder, vocabulary, form.lark())
             answer.part = form.part
         elif "schema" in read:
             rule = json_rule(read["schema"], self.version)
@@ -293,7 +296,7 @@ class ChatSkill(WritingSkill):
         return not (is_off and tools.find_addition(read))
 
     def _encode(self, read: Json) -> list[int]:
-        return encode_question(self.coder, read, self._thinking(read))
+        return encode_question(self.coder, read, self.version, self._thinking(read))
 
     def _read_message(self, given: Any) -> Json:
         message, thought = split_thought(given) if self.version >= 5 else (given, None)
@@ -318,7 +321,7 @@ class ChatSkill(WritingSkill):
             # A row of a batch also holds its seed.
             encode_input(offered | {"seed": NUMBER_MAX}, self.input_bytes_max)
             room = self.context - self.count_tokens(offered)
-            check_grammar(CallingForm(coder, offered).lark(self.version))
+            check_grammar(CallingForm(coder, offered, self.version).lark())
         except Invalid:
             return read
         return offered if room >= min(read["max_tokens"], CALL_ROOM_MIN) else read

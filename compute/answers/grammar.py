@@ -71,7 +71,7 @@ def _translate(schema_text: str, version: int) -> tuple[str, frozenset[Narrowing
             narrowed, narrowings = narrow_schema(schema, version)
             # This bounds the work for all values together, and refuses patterns that overlap.
             check_grammar(f"start: {_ordered_rule(narrowed)}")
-            rule = write_rules(narrowed, _has_value)
+            rule = write_rules(narrowed, has_value)
             check_grammar(f"start: {rule}")
             return rule, narrowings
     narrowed, narrowings = narrow_schema(schema)
@@ -82,7 +82,8 @@ def _ordered_rule(narrowed: Json) -> str:
     return "%json " + json.dumps(narrowed | {"x-guidance": _LAYOUT})
 
 
-def _has_value(rule: str) -> bool:
+def has_value(rule: str) -> bool:
+    """Whether any text fits the right side of a rule. Raises as `check_grammar`."""
     try:
         check_grammar(f"start: {rule}")
     except Invalid as fault:

@@ -10,6 +10,7 @@ https://github.com/guidance-ai/llguidance/blob/main/docs/parametric.md
 
 import json
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
 from compute.answers.json_schemas import DEFINED, PARTS_MAX, set_values
@@ -31,7 +32,21 @@ _SCALAR_KEYWORDS: Final = frozenset(
 _SCALAR_LAYOUT: Final = {"whitespace_flexible": False, "json_allow_general_unicode_escapes": True}
 _NAME: Final = r'/"([^"\\\x00-\x1f]|\\["\\bfnrt]|\\u00(0[0-7bef]|1[0-9a-f]))*"/'
 """Each name has one spelling, so that an unlisted property cannot replace a listed one."""
-_Subschema = Json | bool
+Subschema = Json | bool
+
+
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """What stands around and between the members of an object or a set, in Lark."""
+
+    opening: str
+    separator: str
+    closing: str
+    space: str = "space"
+
+
+_OBJECT: Final = Frame('"{"', '","', '"}"')
+_SET: Final = Frame('"["', '","', '"]"')
 
 
 def write_rules(narrowed: Json, has_value: Callable[[str], bool]) -> str:
@@ -39,27 +54,41 @@ def write_rules(narrowed: Json, has_value: Callable[[str], bool]) -> str:
 
     Raises Invalid(`schema_unsupported`) for what only llguidance's compiler can express.
     """
-    writer = _RuleWriter(has_value)
-    roots = {f"defined_{name}": [own] for name, own in narrowed["$defs"].items()}
-    for name, schemas in (roots | {"start": narrowed["allOf"]}).items():
-        if (rule := writer.value(schemas)) is None:
-            raise unsupported("no value fits the schema, or one of its definitions")
-        writer.lines.append(f"{name}: {rule}")
-    return "%lark {\n" + "\n".join(writer.lines) + "\n}"
+    writer = RuleWriter(has_value)
+    writer.define(narrowed)
+    return writer.finish(writer.value(narrowed["allOf"]))
 
 
-class _RuleWriter:
+class RuleWriter:
     """Its methods return a part of a rule, or None if no value fits.
 
-    `parts` are schemas that apply together, and that have no options left.
+    `parts` are schemas that apply together, and that have no options left. The other notations
+    of `argument_rules` replace its methods for scalars, names and properties.
     """
+
+    _any_name = "NAME"
 
     def __init__(self, has_value: Callable[[str], bool]) -> None:
         self.lines = [f"space: /{SPACE}/?", f"NAME: {_NAME}"]
         self._has_value, self._work = has_value, 0
         self._known: dict[str, str | None] = {}
 
-    def value(self, schemas: Sequence[_Subschema]) -> str | None:
+    def define(self, narrowed: Json) -> None:
+        """Write the rules to which each `$ref` leads."""
+        for name, schema in narrowed["$defs"].items():
+            self._add_root(f"defined_{name}", self.value([schema]))
+
+    def finish(self, start: str | None) -> str:
+        """Join all rules to the right side of one."""
+        self._add_root("start", start)
+        return "%lark {\n" + "\n".join(self.lines) + "\n}"
+
+    def _add_root(self, name: str, rule: str | None) -> None:
+        if not rule:
+            raise unsupported("no value fits the schema, or one of its definitions")
+        self.lines.append(f"{name}: {rule}")
+
+    def value(self, schemas: Sequence[Subschema]) -> str | None:
         """One that fits all these schemas."""
         schemas = [schema for schema in schemas if schema is not True]
         self._count(1 + len(key := json.dumps(schemas)) // 1024)
@@ -77,7 +106,7 @@ class _RuleWriter:
         if self._work > _WORK_MAX:
             raise unsupported("the schema is too costly")
 
-    def _options(self, schema: _Subschema) -> list[list[Json]]:
+    def _options(self, schema: Subschema) -> list[list[Json]]:
         """Its disjunctive normal form: a value must fit all parts of one option."""
         if isinstance(schema, bool):
             return [[]] if schema else []
@@ -111,6 +140,9 @@ class _RuleWriter:
         ]
 
     def _scalar(self, parts: list[Json]) -> str | None:
+        return self._json_scalar(parts)
+
+    def _json_scalar(self, parts: list[Json]) -> str | None:
         own = [{name: part[name] for name in part if name in _SCALAR_KEYWORDS} for part in parts]
         steps = {part.pop("multipleOf") for part in own if "multipleOf" in part}
         own += [{"anyOf": list_steps(step)} for step in sorted(steps)]
@@ -137,7 +169,7 @@ class _RuleWriter:
             if length:
                 raise unsupported("a set has no fixed places")
             members = [self.value([*places[0], _constant(value)]) for value in values]
-            return self._any_order("[]", [], list(filter(None, members)), None, least, most)
+            return self._any_order(_SET, [], list(filter(None, members)), None, least, most)
         items = list(map(self.value, places))
         if None in items and (most is None or items.index(None) < most):
             most = items.index(None)
@@ -153,41 +185,63 @@ class _RuleWriter:
             rest = self._add(f"{comma}{items[place]} space {rest}") + ("" if place < least else "?")
         return f'"[" space {rest} "]"'
 
-    def _object(self, parts: list[Json]) -> str | None:
+    def _object(self, parts: list[Json], frame: Frame = _OBJECT) -> str | None:
         required = dict.fromkeys(name for part in parts for name in part["required"])
         listed = {name: None for part in parts for name in part["properties"]} | required
-        names = sorted(listed, key=lambda name: name not in required)
+        names = sorted(self._order(list(listed)), key=lambda name: name not in required)
         further = self._further(parts, names)
         members = []
         for name in names:
-            if value := self.value([part["properties"].get(name, _rest(part)) for part in parts]):
-                members.append(f'{_literal(name)} space ":" space {value}')
+            schemas = [part["properties"].get(name, _rest(part)) for part in parts]
+            if value := self._property(name, schemas):
+                members.append(self._pair(self._listed_name(name), value))
             elif name in required:
                 return None
         needed, optional = members[: len(required)], members[len(required) :]
-        return self._any_order("{}", needed, optional, further, *_bounds(parts, "Properties"))
+        return self._any_order(frame, needed, optional, further, *_bounds(parts, "Properties"))
+
+    def _order(self, names: list[str]) -> list[str]:
+        return names
+
+    def _property(self, _name: str | None, schemas: Sequence[Subschema]) -> str | None:
+        """Its value. The name is None if the model chooses it."""
+        return self.value(schemas)
+
+    def _pair(self, name: str, value: str) -> str:
+        return f'{name} space ":" space {value}'
+
+    def _spell_name(self, name: str) -> str:
+        """As a terminal, which `_any_name` also matches."""
+        return lark_text(json.dumps(name, ensure_ascii=False))
+
+    def _listed_name(self, name: str) -> str:
+        return self._spell_name(name)
+
+    def _free_name(self, text: Json) -> str | None:
+        """One that fits this schema."""
+        return self._json_scalar([text])
 
     def _further(self, parts: list[Json], names: list[str]) -> str | None:
         """A property whose name the model chooses."""
-        value = self.value(list(map(_rest, parts)))
+        value = self._property(None, list(map(_rest, parts)))
         patterns = [pair for part in parts for pair in part.get("patternProperties", {}).items()]
         pairs = []
         for pattern, schema in patterns:
             text = {"type": ["string"], "pattern": pattern}
-            if value or len(parts) > 1 or (names and self._scalar([text, {"enum": names}])):
+            if value or len(parts) > 1 or (names and self._json_scalar([text, {"enum": names}])):
                 raise unsupported("the names of a pattern cannot be told from the others")
-            pairs.append((self._scalar([text]), self.value([schema])))
+            pairs.append((self._free_name(text), self._property(None, [schema])))
         if value and names:
-            listed = " | ".join(map(_literal, names))
-            pairs.append((self._add(f"NAME & ~({listed})", "NAME"), value))
+            listed = " | ".join(map(self._spell_name, names))
+            pairs.append((self._add(f"{self._any_name} & ~({listed})", "NAME"), value))
         elif value:
-            pairs.append((self._scalar([{"type": ["string"]}]), value))
-        rules = [f'{name} space ":" space {own}' for name, own in pairs if name and own]
+            pairs.append((self._free_name({"type": ["string"]}), value))
+        rules = [self._pair(name, own) for name, own in pairs if name and own]
         return self._add(" | ".join(rules)) if rules else None
 
     def _any_order(
         self,
-        brackets: str,
+        frame: Frame,
         needed: list[str],
         optional: list[str],
         further: str | None,
@@ -195,7 +249,7 @@ class _RuleWriter:
         most: int | None,
     ) -> str | None:
         """Each listed member comes at most once, the needed ones in order. least, most: of all."""
-        opening, closing = map(json.dumps, brackets)
+        opening, closing, space = frame.opening, frame.closing, frame.space
         first, count = len(needed), len(needed) + len(optional)
         is_counted = bool(further) and (least > first or most is not None)
         if count > (_COUNTER_START if is_counted else _BITS) or (is_counted and optional):
@@ -205,7 +259,7 @@ class _RuleWriter:
         if most is not None and max(least, first) > most:
             return None
         if most == 0:
-            return f"{opening} space {closing}"
+            return f"{opening} {space} {closing}"
         counter = f"[{_COUNTER_START}:{_BITS}]"
 
         def has_fewer(total: int | None) -> str:
@@ -221,17 +275,18 @@ class _RuleWriter:
         for bit, rule in enumerate([*needed, *optional]):
             is_next = f"bit_set({bit - 1})" if bit else "true"
             may_come = f"and(bit_clear({bit}), {is_next if bit < first else has_room})"
-            rules.append(f"{self._add(f'{rule} space')} {after}::set_bit({bit}) %if {may_come}")
+            rules.append(f"{self._add(f'{rule} {space}')} {after}::set_bit({bit}) %if {may_come}")
         if further:
             step = f"incr({counter})" if is_counted else "_"
-            rules.append(f"{further} space {after}::{step} %if {has_room}")
+            rules.append(f"{further} {space} {after}::{step} %if {has_room}")
         self.lines += [
             f"{member}::_: {' | '.join(rules)}",
-            f'{after}::_: "," space {member}::_ %if or(not({has_needed}), {has_room})'
+            f"{after}::_: {frame.separator} {space} {member}::_"
+            f" %if or(not({has_needed}), {has_room})"
             f" | {closing} %if and({has_needed}, not({has_fewer(least)}))",
         ]
-        empty = "" if least or first else f" | {opening} space {closing}"
-        return f"{opening} space {member}::0{empty}"
+        empty = "" if least or first else f" | {opening} {space} {closing}"
+        return f"{opening} {space} {member}::0{empty}"
 
 
 def _bounds(parts: list[Json], what: str) -> tuple[int, int | None]:
@@ -248,9 +303,8 @@ def _rest(part: Json) -> Any:
     return part.get("additionalProperties", True)
 
 
-def _literal(name: str) -> str:
-    """Lark reads no raw DEL."""
-    text = json.dumps(name, ensure_ascii=False)
+def lark_text(text: str) -> str:
+    """Write a fixed text in Lark, which reads no raw DEL."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", r"\u007f")
 
 

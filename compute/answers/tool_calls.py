@@ -1,30 +1,29 @@
 """The grammar of an answer that may call tools, and how its text is parted from its calls."""
 
 import json
-import re
 from collections.abc import Sequence
 from typing import Final
 
+from compute.answers.argument_rules import Arguments, GemmaArguments, JsonArguments, XmlArguments
 from compute.answers.grammar import json_rule
 from compute.answers.skills import Json
-from compute.answers.tool_prompts import ANSWER_TOOL, PLAIN_SYNTAX, answers_by_call
+from compute.answers.tool_prompts import ANSWER_TOOL, PLAIN_SYNTAX, answers_by_call, syntax_of
 from compute.answers.tools import CALLS_MAX, callable_tools
-from compute.pretrained.api import TextCoder
+from compute.pretrained.api import GEMMA_QUOTE, Dialect, TextCoder
 
 _ANY_TEXT: Final = "/(?s:.+)/"
 _TEXT_UNLIKE_CALL: Final = r"/ ?[^{ \t\r\n](?s:.*)/"
-_STRING_OR_BRACE: Final = re.compile(r'"(?:[^"\\]|\\.)*"?|[{}]')
 
 
 class CallingForm:
     """The form of the answers to a chat that has `tools`."""
 
-    def __init__(self, coder: TextCoder, read: Json) -> None:
-        self._coder, self._read = coder, read
-        self._syntax = coder.call_syntax or PLAIN_SYNTAX
+    def __init__(self, coder: TextCoder, read: Json, version: int) -> None:
+        self._coder, self._read, self._version = coder, read, version
+        self._syntax = syntax_of(coder, version) or PLAIN_SYNTAX
         self._answer_head = self._syntax.opening + ANSWER_TOOL + self._syntax.middle
 
-    def lark(self, version: int) -> str:
+    def lark(self) -> str:
         """Each schema has a rule of its own, so that a `$ref` means what it means alone."""
         syntax, tools = self._syntax, callable_tools(self._read)
         rules = {
@@ -35,9 +34,9 @@ class CallingForm:
         for number, tool in enumerate(tools):
             head = self._fixed(tool["name"] + syntax.middle)
             rules[f"call_{number}"] = f"{head} arguments_{number}"
-            rules[f"arguments_{number}"] = json_rule(tool["parameters"], version)
+            rules[f"arguments_{number}"] = self._arguments(tool).rule
         if "schema" in self._read:
-            rules["answer"] = json_rule(self._read["schema"], version)
+            rules["answer"] = json_rule(self._read["schema"], self._version)
         return "".join(f"{name}: {rule}\n" for name, rule in rules.items())
 
     def part(self, tokens: Sequence[int], is_end: bool) -> tuple[str, list[Json]]:
@@ -54,6 +53,15 @@ class CallingForm:
         if written.startswith(self._answer_head):
             return written.removeprefix(self._answer_head).removesuffix(self._syntax.closing), []
         return text, self._whole_calls(written)
+
+    def _arguments(self, tool: Json) -> Arguments:
+        schema_text, version = tool["parameters"], self._version
+        match self._syntax.dialect:
+            case Dialect.QWEN_XML:
+                return XmlArguments(schema_text, version)
+            case Dialect.GEMMA4:
+                return GemmaArguments(schema_text, version, self._coder.marks[GEMMA_QUOTE])
+        return JsonArguments(schema_text, version)
 
     def _spell(self, tokens: Sequence[int]) -> str:
         """The text as the grammar saw it, up to its last whole character."""
@@ -94,23 +102,12 @@ class CallingForm:
 
     def _whole_calls(self, written: str) -> list[Json]:
         calls, before = [], self._syntax.opening
+        tools = {tool["name"]: tool for tool in self._read["tools"]}
         while written.startswith(before):
             name, _, rest = written.removeprefix(before).partition(self._syntax.middle)
-            if (length := _object_length(rest)) is None:
+            if name not in tools or not (whole := self._arguments(tools[name]).read(rest)):
                 break
-            calls.append({"name": name, "arguments": rest[:length].lstrip()})
+            arguments, length = whole
+            calls.append({"name": name, "arguments": arguments})
             written, before = rest[length:], self._syntax.between or ""
         return calls
-
-
-def _object_length(text: str) -> int | None:
-    """Of the JSON object with which the text begins. None if it is cut off.
-
-    Python's parser is not used: its limits on depth and digits differ from machine to machine.
-    """
-    depth = 0
-    for piece in _STRING_OR_BRACE.finditer(text):
-        depth += {"{": 1, "}": -1}.get(piece[0], 0)
-        if depth == 0:
-            return piece.end()
-    return None

@@ -15,19 +15,32 @@ PLAIN_SYNTAX: Final = CallSyntax('{"name": "', '", "arguments": ', "}")
 """For a model that knows no tools."""
 ANSWER_TOOL: Final = "final answer"
 """No tool of a caller can have this name."""
+DIALECTS_VERSION: Final = 5
+"""In earlier versions of answers, a model with a `Dialect` counts as knowing no tools."""
 
 
-def encode_question(coder: TextCoder, read: Json, thinking: Thinking | None = None) -> list[int]:
+def syntax_of(coder: TextCoder, version: int) -> CallSyntax | None:
+    """The model's own syntax of calls, if this version of answers follows it."""
+    return None if version < DIALECTS_VERSION and has_dialect(coder) else coder.call_syntax
+
+
+def has_dialect(coder: TextCoder) -> bool:
+    return coder.call_syntax is not None and bool(coder.call_syntax.dialect)
+
+
+def encode_question(
+    coder: TextCoder, read: Json, version: int, thinking: Thinking | None = None
+) -> list[int]:
     """The prompt of a chat, as its skill has read it. Raises as `TextCoder.encode_chat`."""
     if find_addition(read) is None:
         return coder.encode_chat(read["messages"], thinking)
-    if coder.call_syntax is None:
+    if (syntax := syntax_of(coder, version)) is None:
         return coder.encode_tool_chat(_plain_turns(read), [], thinking)
     messages, tools = read["messages"], callable_tools(read)
     if answers_by_call(coder, read):
         answer = {"name": ANSWER_TOOL, "description": "Gives the answer to the user."}
         tools = [*tools, answer | {"parameters": read["schema"]}]
-    if coder.call_syntax.between is None:
+    if syntax.between is None:
         messages = _one_call_per_turn(messages)
     functions = [_function(tool, "parameters") for tool in tools]
     return coder.encode_tool_chat(list(map(_template_message, messages)), functions, thinking)

@@ -7,7 +7,8 @@ with their `template`. `bases` finds the model of a task.
 The files may come from anybody: none of them is run as Python.
 Other packages use `api`.
 
-`text` is built of `tokenizer_settings`, `wordpiece`, `pairs`, `thoughts` and `call_syntax`.
+`text` is built of `tokenizer_settings`, `special_tokens`, `wordpiece`, `pairs`, `thoughts`,
+`turns`, `call_syntax` and `call_dialects`.
 A `template` runs in `rendering`, and that of a stranger also under `sealing`.
 `embedding` and `heads` read what a model is for, `uses` checks that, and `alternatives` names
 models that would fit.

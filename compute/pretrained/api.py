@@ -16,6 +16,7 @@ from compute.pretrained.bases import (
 )
 from compute.pretrained.brought.packing import name_in_outputs, pack_folder
 from compute.pretrained.brought.unpacking import unpack_folder
+from compute.pretrained.call_dialects import GEMMA_QUOTE, Dialect
 from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import FAMILIES, PREPROCESSOR, read_settings, write_config
 from compute.pretrained.embedding import (

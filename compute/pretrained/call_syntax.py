@@ -13,19 +13,28 @@ _NAME: Final = "probe_name"
 _TEXT: Final = "probe_text"
 _ARGUMENTS: Final = {"probe_key": "probe_value"}
 _PARAMETERS: Final = {"type": "object", "properties": {"probe_key": {"type": "string"}}}
-_TOOL: Final = {"name": _NAME, "description": "A probe.", "parameters": _PARAMETERS}
-_CALL: Final = {"type": "function", "function": {"name": _NAME, "arguments": _ARGUMENTS}}
+PROBE_TOOL: Final[dict[str, Any]] = {
+    "name": _NAME,
+    "description": "A probe.",
+    "parameters": _PARAMETERS,
+}
+PROBE_CALL: Final[dict[str, Any]] = {
+    "type": "function",
+    "function": {"name": _NAME, "arguments": _ARGUMENTS},
+}
 
 
 @dataclass(frozen=True, slots=True)
 class CallSyntax:
-    """A call is `opening`, the tool's name, `middle`, the arguments as JSON, and `closing`."""
+    """A call is `opening`, the tool's name, `middle`, the arguments, and `closing`."""
 
     opening: str
     middle: str
     closing: str
     between: str | None = None
     """From the arguments of a call to the name of the next. None: a turn has only one call."""
+    dialect: str = ""
+    """A `Dialect`. Without one, the template writes the calls, with their arguments as JSON."""
 
     @property
     def is_bare(self) -> bool:
@@ -71,13 +80,13 @@ def _around_calls(
 
 
 def _calling(count: int) -> dict[str, Any]:
-    return {"role": "assistant", "content": "", "tool_calls": [_CALL] * count}
+    return {"role": "assistant", "content": "", "tool_calls": [PROBE_CALL] * count}
 
 
 def _render(template: ChatTemplate, turns: list[dict[str, Any]], is_open: bool = False) -> str:
     """Empty if the template refuses these turns after a question."""
     messages = [{"role": "user", "content": "A question."}, *turns]
     try:
-        return template.render(messages, is_open, [{"type": "function", "function": _TOOL}])
+        return template.render(messages, is_open, [{"type": "function", "function": PROBE_TOOL}])
     except Invalid:
         return ""

@@ -38,6 +38,8 @@ class ChatTemplate:
     """The template named `tool_use`, which writes the chats that have tools or calls."""
     is_sealed: bool = False
     """Whether it is a stranger's (`sealing`)."""
+    tools_name: str = "tools"
+    """The variable in which it takes the tools."""
 
     @property
     def has_switch(self) -> bool:
@@ -56,7 +58,7 @@ class ChatTemplate:
         self,
         messages: Sequence[Mapping[str, Any]],
         is_open: bool = True,
-        tools: Sequence[Mapping[str, Any]] = (),
+        tools: Sequence[object] = (),
     ) -> str:
         """is_open: whether the assistant answers after this text.
 
@@ -67,7 +69,7 @@ class ChatTemplate:
         values: dict[str, Any] = {"messages": messages, "add_generation_prompt": is_open}
         source = self.source
         if tools or (self.tool_source and any("tool_calls" in own for own in messages)):
-            source, values["tools"] = self.tool_source or source, tools
+            source, values[self.tools_name] = self.tool_source or source, tools
         if self.skips_thinking or self.asks_thinking:
             values["enable_thinking"] = self.asks_thinking
         asked = Rendering(source, self.names, values, self.is_sealed)

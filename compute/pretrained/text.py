@@ -18,16 +18,12 @@ from typing import Any, Final
 from tokenizers import Regex, Tokenizer, models, pre_tokenizers
 
 from compute.exact.transformer.architecture import ENCODER_VARIANTS
+from compute.pretrained.call_dialects import find_dialect, render_tool_chat
 from compute.pretrained.call_syntax import CallSyntax, find_call_syntax
-from compute.pretrained.config import (
-    DECODER_FAMILIES,
-    ModelFile,
-    malformed,
-    read_settings,
-    read_text,
-)
+from compute.pretrained.config import ModelFile, malformed, read_settings, read_text
 from compute.pretrained.pairs import EncodedPair, join_pair
 from compute.pretrained.sealing import BREAK
+from compute.pretrained.special_tokens import any_name, find_control_tokens, find_end_tokens
 from compute.pretrained.template import (
     ChatMessage,
     ChatTemplate,
@@ -44,7 +40,16 @@ from compute.pretrained.thoughts import (
     find_thought_marks,
     has_thought,
 )
-from compute.pretrained.tokenizer_settings import apply_settings, read_cut_side, with_added_tokens
+from compute.pretrained.tokenizer_settings import (
+    FIRST_DECODERS,
+    apply_settings,
+    is_later_decoder,
+    read_cut_side,
+    with_added_tokens,
+    with_trusted_class,
+    without_surplus_tokens,
+)
+from compute.pretrained.turns import fit_turns
 from compute.pretrained.wordpiece import VOCABULARY, read_wordpiece
 from p2p_aios.errors import Invalid
 
@@ -73,8 +78,17 @@ depend on it. That of all others is off, unless a chat turns it on."""
 class TextCoder:
     """The tokenizer and the chat template of a model. All raise Invalid(`pretrained_malformed`)."""
 
-    def __init__(self, files: Mapping[str, ModelFile], vocabulary: int, version: int = 2) -> None:
-        """Read the files by this version of `tokenizer_settings`."""
+    def __init__(
+        self,
+        files: Mapping[str, ModelFile],
+        vocabulary: int,
+        version: int = 2,
+        is_of_graph: bool = False,
+    ) -> None:
+        """Read the files by this version of `tokenizer_settings`.
+
+        is_of_graph: beside an ONNX graph, any type of model ran in AIOS 0.14, and keeps its tokens.
+        """
         settings = read_settings(files.get("tokenizer_config.json"))
         if "added_tokens_decoder" not in settings:
             settings |= read_settings(files.get("special_tokens_map.json"))
@@ -84,6 +98,10 @@ class TextCoder:
             definition = read_wordpiece(files[VOCABULARY], settings)
         config = read_settings(files.get("config.json"))
         model_type = config.get("model_type")
+        self._is_later = is_later_decoder(model_type) and not is_of_graph
+        is_decoder = self._is_later or model_type in FIRST_DECODERS
+        if self._is_later:
+            version, settings = 2, with_trusted_class(settings, model_type)
         self._template = first = read_template(files.get(TEMPLATE), settings)
         self._splits_names = settings.get("split_special_tokens") is True
         self._splits_prompts = False
@@ -91,13 +109,15 @@ class TextCoder:
             if isinstance(extra := settings.get("extra_special_tokens"), dict):
                 settings |= extra
             self._template = _read_templates(files, settings)
-            self._splits_prompts = self._splits_names and model_type in DECODER_FAMILIES
+            self._splits_prompts = self._splits_names and is_decoder
         with _tokenizing():
             self._tokenizer = Tokenizer.from_str(definition)
+            if self._is_later:
+                self._tokenizer = without_surplus_tokens(self._tokenizer, vocabulary)
             has_room = self._tokenizer.get_vocab_size() < vocabulary
             self.may_lack_tokens = has_room and "added_tokens_decoder" not in settings
             """Whether `ADDED_TOKENS` could have an effect."""
-            can_cut = version > 1 and model_type not in DECODER_FAMILIES
+            can_cut = version > 1 and not is_decoder
             self._cut_side = read_cut_side(self._tokenizer, settings) if can_cut else "right"
             if added := read_settings(files.get(ADDED_TOKENS)):
                 settings = with_added_tokens(self._tokenizer, settings, added)
@@ -107,7 +127,8 @@ class TextCoder:
                 _split_special_names(self._tokenizer)
         if max(self._tokenizer.get_vocab().values(), default=vocabulary) >= vocabulary:
             raise malformed(f"{TOKENIZER} does not fit the model's {vocabulary} tokens")
-        self.is_as_first = not (is_new or self._splits_prompts) and self._template == first
+        is_new |= self._splits_prompts or self._template != first
+        self.is_as_first = self._is_later or not is_new
         """Whether version 1 gives the same tokens."""
         self._turn = threading.Lock()
         self.stops = self._stops(files)
@@ -122,6 +143,8 @@ class TextCoder:
         if is_switched_off or model_type == "qwen3":  # Its fine-tunings depend on that.
             self._template = self._direct_template
         self.has_template = bool(self._template.source)
+        if self._is_later:
+            special = {*special, *self.stops, *find_control_tokens(self.added_tokens)}
         self.marks = self._marks(special)
         """The tokens that no message can bring, by their names."""
         names = any_name(self.marks)
@@ -229,7 +252,9 @@ class TextCoder:
         """
         _check_chat(messages)
         turns = self._with_thoughts(messages, list(map(self._protect, messages)), thinking)
-        return self._encode_rendered(self._switch(self._template, thinking).render(turns))
+        return self._encode_rendered(
+            self._switch(self._template, thinking).render(self._fit(turns))
+        )
 
     def encode_tool_chat(
         self,
@@ -243,7 +268,12 @@ class TextCoder:
         """
         turns = self._with_thoughts(messages, self._break_names(messages), thinking)
         template = self._switch(self._direct_template, thinking)
-        return self._encode_rendered(template.render(turns, tools=self._break_names(tools)))
+        turns, tools = self._fit(turns), self._break_names(tools)
+        text = render_tool_chat(template, self.call_syntax, turns, tools, self.marks)
+        return self._encode_rendered(text)
+
+    def _fit(self, turns: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        return fit_turns(turns, self._template) if self._is_later else turns
 
     def _switch(self, template: ChatTemplate, thinking: Thinking | None) -> ChatTemplate:
         return thinking.switch(template) if thinking and self.thought_marks else template
@@ -268,7 +298,8 @@ class TextCoder:
     def call_syntax(self) -> CallSyntax | None:
         """None if the template knows no tools, or writes calls in a way that AIOS cannot follow."""
         ends = [name for name, token in self.marks.items() if token in self.stops]
-        return find_call_syntax(self._direct_template, self.marks, ends)
+        template, marks = self._direct_template, self.marks
+        return find_call_syntax(template, marks, ends) or find_dialect(template, marks)
 
     def split_at_marks(self, text: str) -> list[str]:
         """The names of `marks` in a text, and the texts between them."""
@@ -393,12 +424,9 @@ class TextCoder:
         for name in ("config.json", "generation_config.json"):
             given = read_settings(files.get(name)).get("eos_token_id")
             stops += given if isinstance(given, list) else [given]
+        if self._is_later:
+            stops += find_end_tokens(self._tokenizer.get_vocab())
         return frozenset(token for token in stops if type(token) is int)
-
-
-def any_name(names: Iterable[str]) -> str:
-    """A regular expression for the longest of these names that begins at a place."""
-    return "|".join(map(re.escape, sorted(names, key=len, reverse=True))) or "(?!)"
 
 
 def spell_byte_level(name: str) -> bytes:

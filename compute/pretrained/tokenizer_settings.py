@@ -6,6 +6,7 @@ that two programs never read one id differently. Any change here is a new versio
 Like transformers, both ignore `add_bos_token` and `add_eos_token` beside a tokenizer.json.
 """
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from copy import copy
@@ -34,6 +35,10 @@ _CLASSES: Final = {
     "qwen2": "Qwen2Tokenizer",
     "qwen3": "Qwen2Tokenizer",
 }
+FIRST_DECODERS: Final = ("llama", "qwen2", "qwen3")
+"""Those of AIOS 0.14. They keep the tokens that it gave them."""
+_AS_WRITTEN: Final = ("phi3", "granitemoe", "glm4")
+"""The types whose tokenizer.json holds as it is written."""
 _ROLES: Final = [f"{role}_token" for role in ("bos", "eos", "unk", "sep", "pad", "cls", "mask")]
 """New tokens get their numbers in this order."""
 _FLAGS: Final = ("single_word", "lstrip", "rstrip", "normalized", "special")
@@ -60,6 +65,26 @@ def apply_settings(
     _set_prefix_space(tokenizer, named, settings)
     _add_tokens(tokenizer, settings, vocabulary)
     return _describe(tokenizer) != first
+
+
+def is_later_decoder(model_type: object) -> bool:
+    """Whether a type of config.json, or an architecture of GGUF, is none that AIOS 0.14 ran."""
+    return isinstance(model_type, str) and model_type not in ("", *_CLASSES, *FIRST_DECODERS)
+
+
+def with_trusted_class(settings: dict[str, Any], model_type: object) -> dict[str, Any]:
+    """For some later decoders, transformers ignores the class that their settings name."""
+    is_ignored = model_type in _AS_WRITTEN
+    return settings | {"tokenizer_class": "TokenizersBackend"} if is_ignored else settings
+
+
+def without_surplus_tokens(tokenizer: Tokenizer, vocabulary: int) -> Tokenizer:
+    """An added token for which the model has no vector stays text, as one of Gemma 3 1B must."""
+    if max(tokenizer.get_added_tokens_decoder(), default=0) < vocabulary:
+        return tokenizer
+    parsed = json.loads(tokenizer.to_str())
+    parsed["added_tokens"] = [own for own in parsed["added_tokens"] if own["id"] < vocabulary]
+    return Tokenizer.from_str(json.dumps(parsed))
 
 
 def read_cut_side(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> str:

@@ -79,7 +79,7 @@ def read_first_tokens(files: Mapping[str, Path], inputs: tuple[GraphInput, ...])
     """Read the files as version 1 of the format does. Raises Invalid(`pretrained_malformed`)."""
     config = read_settings(files.get(CONFIG))
     context = min(_list_limits(files, config, inputs), default=_USUAL_CONTEXT)
-    coder = TextCoder(files, _count(config.get("vocab_size")) or 1 << 31)
+    coder = TextCoder(files, _count(config.get("vocab_size")) or 1 << 31, is_of_graph=True)
     length = max(own.size for own in inputs)
     padding = Padding(_count(config.get("pad_token_id")), length=length) if length else Padding()
     return TextTokens(coder, inputs, context, padding)

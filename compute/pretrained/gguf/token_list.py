@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 import numpy as np
 
 from compute.pretrained.config import malformed
+from compute.pretrained.special_tokens import FIM_END_ROLES, FIM_NAMES, list_end_names
 
 Metadata = Mapping[str, Any]
 _T = TypeVar("_T", str, int, bool)
@@ -18,21 +19,7 @@ NAMES_CHARS_MAX: Final = 1 << 18
 """Of all control and user-defined tokens together. Each text is searched for them."""
 BYTE_NAME: Final = re.compile("<0x([0-9A-Fa-f]{2})>")
 _KINDS: Final = {str: "a text", int: "an integer", bool: "true or false"}
-_END_NAMES: Final = (
-    *("<|im_end|>", "<|endoftext|>", "<|eot_id|>", "<|eom_id|>", "<|end_of_text|>", "<|end|>"),
-    *("</s>", "<eos>", "<EOT>", "<end_of_turn>", "<end_of_utterance>", "<｜end▁of▁sentence｜>"),
-)
-"""These end an answer, whatever the file says of them."""
-_FIM_NAMES: Final = {
-    "fim_pre": ("<|fim_prefix|>", "<fim_prefix>", "<｜fim▁begin｜>", "<PRE>", "▁<PRE>"),
-    "fim_suf": ("<|fim_suffix|>", "<fim_suffix>", "<｜fim▁hole｜>", "<SUF>", "▁<SUF>"),
-    "fim_mid": ("<|fim_middle|>", "<fim_middle>", "<｜fim▁end｜>", "<MID>", "▁<MID>"),
-    "fim_pad": ("<|fim_pad|>", "<fim_pad>", "<PAD>", "[PAD]"),
-    "fim_rep": ("<|repo_name|>", "<reponame>"),
-    "fim_sep": ("<|file_sep|>",),
-}
-"""The control tokens for filling in the middle (FIM), if the file does not give their numbers."""
-_END_ROLES: Final = ("eos", "eot", "eom", "fim_pad", "fim_rep", "fim_sep")
+_END_ROLES: Final = ("eos", "eot", "eom", *FIM_END_ROLES)
 
 
 class TokenType(IntEnum):
@@ -74,12 +61,13 @@ def read_tokens(metadata: Metadata, vocabulary: int, usual_roles: Mapping[str, i
     roles = _read_roles(metadata, vocabulary, usual_roles)
     guessed = {
         role: numbers[name]
-        for role, usual in _FIM_NAMES.items()
+        for role, usual in FIM_NAMES.items()
         for name in usual
         if name in numbers and role not in roles
     }
     roles |= guessed
-    ends = frozenset(numbers[name] for name in _END_NAMES if name in numbers)
+    is_gemma4 = metadata.get(PREFIX + "model") == "gemma4"
+    ends = frozenset(numbers[name] for name in list_end_names(numbers, is_gemma4))
     for token in (*ends, *guessed.values()):
         types[token] = TokenType.CONTROL
     named = {TokenType.UNKNOWN, TokenType.CONTROL, TokenType.USER_DEFINED}
@@ -129,7 +117,7 @@ def _read_names(metadata: Metadata, vocabulary: int) -> list[str]:
 
 def _read_roles(metadata: Metadata, vocabulary: int, usual: Mapping[str, int]) -> dict[str, int]:
     roles = {}
-    for role in ("bos", "eos", "eot", "eom", *_FIM_NAMES):
+    for role in ("bos", "eos", "eot", "eom", *FIM_NAMES):
         if (key := f"{PREFIX}{role}_token_id") in metadata or role in usual:
             roles[role] = token = read_value(metadata, key, usual.get(role, 0))
             if not 0 <= token < vocabulary:

@@ -1,6 +1,6 @@
-"""The two ways from plain text to tokens: byte-level BPE, and SentencePiece's BPE.
+"""The ways from plain text to tokens: byte-level BPE, SentencePiece's BPE, and that of Gemma 4.
 
-Both join the best pair of neighbours again and again, and of equally good pairs the first. The
+All join the best pair of neighbours again and again, and of equally good pairs the first. The
 library `tokenizers` has no equally good pairs, so it cannot give llama.cpp's tokens for the scores
 of a file. It only splits words here, because its tables of Unicode are pinned, unlike Python's.
 
@@ -38,15 +38,19 @@ class PreTokenizer:
 _LEAD: Final = r"[^\r\n\p{L}\p{N}]?"
 _SIGNS: Final = r" ?[^\s\p{L}\p{N}]+"
 _SPACES: Final = r"\s*[\r\n]+|\s+(?!\S)|\s+"
-_WORD: Final = rf"'(?:[sStTmMdD]|[rRvV][eE]|[lL][lL])|{_LEAD}\p{{L}}+"
+_ENDING: Final = "'(?:[sStTmMdD]|[rRvV][eE]|[lL][lL])"
+_WORD: Final = rf"{_ENDING}|{_LEAD}\p{{L}}+"
 _GPT2: Final = rf"'(?:[stmd]|re|ve|ll)| ?\p{{L}}+| ?\p{{N}}+|{_SIGNS}|\s+(?!\S)|\s+"
 _LLAMA3: Final = rf"{_WORD}|\p{{N}}{{1,3}}|{_SIGNS}[\r\n]*|{_SPACES}"
 _QWEN2: Final = rf"{_WORD}|\p{{N}}|{_SIGNS}[\r\n]*|{_SPACES}"
+_MARKED_SIGNS: Final = r" ?[^\s\p{L}\p{M}\p{N}]+"
+_QWEN35: Final = rf"{_ENDING}|{_LEAD}[\p{{L}}\p{{M}}]+|\p{{N}}|{_MARKED_SIGNS}[\r\n]*|{_SPACES}"
 # llama.cpp knows only the case of ASCII's letters. All others count as both.
 _UPPER: Final = r"[\p{L}\p{M}&&[^a-z]]"
 _LOWER: Final = r"[\p{L}\p{M}&&[^A-Z]]"
 _CASED: Final = f"{_LEAD}{_UPPER}*{_LOWER}+|{_LEAD}{_UPPER}+{_LOWER}*"
 _TEKKEN: Final = rf"{_CASED}|\p{{N}}|{_SIGNS}[\r\n/]*|{_SPACES}"
+_GPT4O: Final = rf"(?:{_CASED})(?:{_ENDING})?|\p{{N}}{{1,3}}|{_SIGNS}[\r\n/]*|{_SPACES}"
 _EASTERN: Final = r"[\u0800-\u9fa5\uac00-\ud7ff&&\S]+"
 PRE_TOKENIZERS: Final = {
     name: rule
@@ -54,6 +58,9 @@ PRE_TOKENIZERS: Final = {
         "llama-bpe llama3 llama-v3 falcon3": PreTokenizer((_LLAMA3,), True, True),
         "smaug-bpe dbrx": PreTokenizer((_LLAMA3,)),
         "qwen2 deepseek-r1-qwen megrez": PreTokenizer((_QWEN2,)),
+        "qwen35": PreTokenizer((_QWEN35,)),
+        "glm4": PreTokenizer((_LLAMA3,), ignores_merges=True),
+        "gpt-4o": PreTokenizer((_GPT4O,)),
         "smollm starcoder refact": PreTokenizer((r"\p{N}", _GPT2)),
         "tekken": PreTokenizer((_TEKKEN,), True, True),
         "gpt-2 mpt olmo": PreTokenizer((_GPT2,)),
@@ -70,8 +77,7 @@ class BytePairs:
         self, numbers: Mapping[str, int], merges: Sequence[str], rule: PreTokenizer
     ) -> None:
         self._numbers, self._ignores_merges = numbers, rule.ignores_merges
-        # Of a merge that is listed twice, the first counts.
-        self._ranks = dict(zip(reversed(merges), range(len(merges), 0, -1), strict=True))
+        self._ranks = _rank_merges(merges)
         steps = [pre_tokenizers.Split(Regex(pattern), "isolated") for pattern in rule.patterns]
         self._splitter = pre_tokenizers.Sequence(steps)
 
@@ -105,27 +111,63 @@ class SentencePieces:
         self._numbers = numbers
         self._ranks = {name: -scores[number] for name, number in numbers.items()}
         self._joins_words = any(SPACE in name.lstrip(SPACE) for name in numbers)
-        try:
-            self._bytes = [numbers[f"<0x{byte:02X}>"] for byte in range(256)]
-        except KeyError as missing:
-            raise malformed(f"its tokenizer lacks the byte token {missing}") from None
+        self._bytes = _find_byte_tokens(numbers)
 
     def split_words(self, text: str) -> list[str]:
         text = text.replace(" ", SPACE)
         return [text] if self._joins_words else re.split(f"(?<=[^{SPACE}])(?={SPACE})", text)
 
     def encode_word(self, word: str) -> list[int]:
-        tokens = []
-        for piece in _merge(word, self._ranks.get, ""):
-            if piece in self._numbers:
-                tokens.append(self._numbers[piece])
-            else:
-                tokens += [self._bytes[byte] for byte in piece.encode()]
-        return tokens
+        return _number_pieces(_merge(word, self._ranks.get, ""), self._numbers, self._bytes)
 
     def count_least(self, word: str) -> int:
         """Bound the number of a word's tokens from below, without merging."""
         return len(word) // _longest_token(self._numbers, word)
+
+
+class CharacterPairs:
+    """Joins the characters of each line in the order of a list of merges, as Gemma 4 does."""
+
+    def __init__(self, numbers: Mapping[str, int], merges: Sequence[str]) -> None:
+        self._numbers, self._ranks = numbers, _rank_merges(merges)
+        self._bytes = _find_byte_tokens(numbers)
+
+    def split_words(self, text: str) -> list[str]:
+        return re.findall(r"[^\n]+|\n+", text.replace(" ", SPACE))
+
+    def encode_word(self, word: str) -> list[int]:
+        if word.startswith("\n") and word in self._numbers:
+            return [self._numbers[word]]
+        return _number_pieces(_merge(word, self._ranks.get, " "), self._numbers, self._bytes)
+
+    def count_least(self, word: str) -> int:
+        """Bound the number of a word's tokens from below, without merging."""
+        return len(word) // _longest_token(self._numbers, word)
+
+
+def _rank_merges(merges: Sequence[str]) -> dict[str, int]:
+    """Of a merge that is listed twice, the first counts."""
+    return dict(zip(reversed(merges), range(len(merges), 0, -1), strict=True))
+
+
+def _find_byte_tokens(numbers: Mapping[str, int]) -> list[int]:
+    try:
+        return [numbers[f"<0x{byte:02X}>"] for byte in range(256)]
+    except KeyError as missing:
+        raise malformed(f"its tokenizer lacks the byte token {missing}") from None
+
+
+def _number_pieces(
+    pieces: Sequence[str], numbers: Mapping[str, int], byte_tokens: Sequence[int]
+) -> list[int]:
+    """Give each piece its token, or else those of its bytes."""
+    tokens = []
+    for piece in pieces:
+        if piece in numbers:
+            tokens.append(numbers[piece])
+        else:
+            tokens += [byte_tokens[byte] for byte in piece.encode()]
+    return tokens
 
 
 def _longest_token(numbers: Mapping[str, int], letters: str) -> int:

@@ -26,18 +26,22 @@ from compute.pretrained.gguf.token_merging import (
     PRE_TOKENIZERS,
     SPACE,
     BytePairs,
+    CharacterPairs,
     PreTokenizer,
     SentencePieces,
 )
 from compute.pretrained.sealing import BREAK
+from compute.pretrained.special_tokens import any_name
 from compute.pretrained.template import ChatTemplate, is_text, read_source, read_token_names
-from compute.pretrained.text import TextCoder, any_name, check_text, spell_byte_level
+from compute.pretrained.text import TextCoder, check_text, spell_byte_level
+from compute.pretrained.tokenizer_settings import is_later_decoder
 from p2p_aios.errors import Invalid
 
 TEMPLATE_CHARS_MAX: Final = 1 << 18
 LONG_WORD_CHARS: Final = 1 << 14
 """A longer word is merged only if it might fit the context: a million letters take seconds."""
 _SHOWN_CHARS: Final = 40
+_MODELS: Final = {"gpt2": "BPE", "llama": "SentencePiece", "gemma4": "BPE"}
 
 
 def read_coder(metadata: Metadata, vocabulary: int, context: int = GGUF_CONTEXT_MAX) -> TextCoder:
@@ -45,17 +49,15 @@ def read_coder(metadata: Metadata, vocabulary: int, context: int = GGUF_CONTEXT_
 
     Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.
     """
-    model = read_value(metadata, PREFIX + "model", "")
-    if model == "llama":
-        tokens = read_tokens(metadata, vocabulary, {"bos": 1, "eos": 2})
-        return _GgufCoder(metadata, tokens, None, context)
-    if model != "gpt2":
-        raise _unknown("tokenizer", model, ("gpt2 (BPE)", "llama (SentencePiece)"))
-    if (name := read_value(metadata, PREFIX + "pre", "")) not in PRE_TOKENIZERS:
-        raise _unknown("pre-tokenizer", name, sorted(PRE_TOKENIZERS))
-    return _GgufCoder(
-        metadata, read_tokens(metadata, vocabulary, {}), PRE_TOKENIZERS[name], context
-    )
+    model, rule = read_value(metadata, PREFIX + "model", ""), None
+    if model not in _MODELS:
+        raise _unknown("tokenizer", model, (f"{name} ({kind})" for name, kind in _MODELS.items()))
+    if model == "gpt2":
+        name = read_value(metadata, PREFIX + "pre", "")
+        if (rule := PRE_TOKENIZERS.get(name)) is None:
+            raise _unknown("pre-tokenizer", name, sorted(PRE_TOKENIZERS))
+    tokens = read_tokens(metadata, vocabulary, {"bos": 1, "eos": 2} if model == "llama" else {})
+    return _GgufCoder(metadata, tokens, rule, context)
 
 
 class _GgufCoder(TextCoder):
@@ -67,13 +69,18 @@ class _GgufCoder(TextCoder):
     def __init__(
         self, metadata: Metadata, tokens: TokenList, rule: PreTokenizer | None, context: int
     ) -> None:
-        """Read the rest of the metadata. rule: None for SentencePiece."""
+        """Read the rest of the metadata. rule: only for byte-level BPE."""
+        model = metadata[PREFIX + "model"]
         self._tokens, self.stops, self._context = tokens, tokens.stops, context
         self._template = _read_template(metadata, tokens)
-        self._prepare_chats(read_value(metadata, "general.architecture", ""), tokens.controls)
+        architecture = read_value(metadata, "general.architecture", "")
+        self._is_later = is_later_decoder(architecture)
+        self._prepare_chats(architecture, tokens.controls)
+        if model == "gemma4":  # Early files deny that they need a BOS. llama.cpp overrules them.
+            metadata = {**metadata, PREFIX + "add_bos_token": True}
         self._first = _read_border(metadata, tokens, "bos", rule is None or rule.adds_bos)
         self._last = _read_border(metadata, tokens, "eos", False)
-        has_space = rule is None and read_value(metadata, PREFIX + "add_space_prefix", True)
+        has_space = model == "llama" and read_value(metadata, PREFIX + "add_space_prefix", True)
         self._space = " " if has_space else ""
         self._stripping = _read_stripping(metadata, tokens)
         defined = [name for token, name in tokens.added.items() if token not in tokens.controls]
@@ -83,11 +90,14 @@ class _GgufCoder(TextCoder):
         plain = tokens.numbers.copy()
         for name in self.marks:  # Or another spelling of its name could be merged into a mark.
             del plain[name]
-        self._merging = (
-            SentencePieces(plain, read_numbers(metadata, "scores", len(tokens.names), 0.0))
-            if rule is None
-            else BytePairs(plain, _read_merges(metadata, tokens), rule)
-        )
+        self._merging: BytePairs | CharacterPairs | SentencePieces
+        if rule is not None:
+            self._merging = BytePairs(plain, _read_merges(metadata, tokens), rule)
+        elif model == "gemma4":
+            self._merging = CharacterPairs(plain, _read_merges(metadata, tokens))
+        else:
+            scores = read_numbers(metadata, "scores", len(tokens.names), 0.0)
+            self._merging = SentencePieces(plain, scores)
 
     @property
     def added_tokens(self) -> dict[int, str]:

@@ -26,9 +26,10 @@ def odd_texts(count, pieces=PIECES):
 
 
 def metadata_of(name, **changes):
-    """name: of a pre-tokenizer, or `spm`. changes: None removes a key."""
-    own = _sentence_pieces() if name == "spm" else _byte_pairs() | {"pre": name}
-    values = own | {"bos_token_id": 1, "eos_token_id": 2} | changes
+    """name: of a pre-tokenizer, `spm` or `gemma4`. changes: None removes a key."""
+    others = {"spm": _sentence_pieces, "gemma4": _character_pairs}
+    own = others[name]() if name in others else _byte_pairs() | {"pre": name}
+    values = {"bos_token_id": 1, "eos_token_id": 2} | own | changes
     named = {G + key: value for key, value in values.items() if value is not None}
     return named | {"tokenizer.chat_template": TEMPLATE}
 
@@ -70,6 +71,17 @@ def _sentence_pieces():
     plain = [*["▁" * spaces + run for spaces in range(5) for run in runs][1:], "中", "<s"]
     own = _listed("llama", {f"<0x{byte:02X}>": 6 for byte in range(256)} | dict.fromkeys(plain, 1))
     return own | {"scores": np.float32(Random(1).choices(range(4), k=len(own["tokens"])))}
+
+
+@cache
+def _character_pairs():
+    """Merges reach across spaces. One run of line feeds is a token that no merge gives."""
+    pairs = Random(1).sample([*product(["a", "b", "ab", "▁", "▁▁", "中", "\r"], repeat=2)], k=49)
+    plain = [*"ab▁中\r\n", "\n\n", *sorted({*map("".join, pairs)})]
+    types = {f"<0x{byte:02X}>": 6 for byte in range(256)} | dict.fromkeys(plain, 1)
+    own = _listed("gemma4", types | {"</s>": 1, "<turn|>": 3, "<|tool_response>": 4, "<eos>": 3})
+    eos = own["tokens"].index("<eos>")
+    return own | {"merges": list(map(" ".join, pairs)), "add_bos_token": False, "eos_token_id": eos}
 
 
 def _listed(model, types):

@@ -25,6 +25,7 @@ BOS, EOS, IM_END, CALL, CAFE, UNUSED = range(1, 7)
 SPM = metadata_of("spm")
 COUNT = len(SPM[G + "tokens"])
 CASES = {name: metadata_of(name) for name in PRE_TOKENIZERS} | {
+    "gemma4": metadata_of("gemma4"),
     "spm": SPM,
     "spm-bare": metadata_of("spm", add_space_prefix=False, add_bos_token=False, add_eos_token=True),
     "spm-unscored": metadata_of("spm", scores=None, bos_token_id=None, eos_token_id=None),
@@ -40,6 +41,10 @@ DIGESTS = {
     "b63faa05e3e1": "tekken",
     "1d361b73e0df": "gpt-2 mpt olmo",
     "c64009e08025": "deepseek-coder",
+    "3aa2f35ba9f7": "qwen35",
+    "b725f1482030": "glm4",
+    "65e986b3a6d2": "gpt-4o",
+    "8589384f4f76": "gemma4",
     "2a000c24b334": "spm",
     "f3ea968e3597": "spm-bare",
     "225b224d1c9e": "spm-unscored",
@@ -89,6 +94,17 @@ def test_a_message_brings_no_mark_and_keeps_its_text(name):
         assert (first, second, last) == (BOS, CALL, EOS)
         assert not {*inner} & {*coder.marks.values()}
         assert "".join(coder.decode_pieces([*inner, UNUSED, EOS])) == text
+
+
+def test_gemma_4_has_its_own_ends_and_always_a_bos():
+    coder, names = coder_of(CASES["gemma4"]), CASES["gemma4"][G + "tokens"]
+    assert {names[end] for end in coder.stops} == {
+        *("<eos>", "<turn|>", "<|tool_response>", "<|im_end|>")
+    }
+    text = "a b</s>\n\n<turn|><|tool_response>😀"
+    first, _, *inner, _ = chat(coder, text)
+    assert (first, "".join(coder.decode_pieces(inner))) == (BOS, text)
+    assert not {*inner} & {*coder.marks.values()}
 
 
 def test_no_other_spelling_merges_into_a_mark():

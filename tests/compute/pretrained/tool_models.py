@@ -32,10 +32,11 @@ CITY = {"type": "object", "properties": {"city": {"type": "string"}}, "required"
 TOOLS = [{"name": "weather", "description": "Looks out.", "parameters": CITY}, {"name": "now"}]
 
 
-def open_chat(folder: Path, template: str, **config) -> ChatSkill:
-    write_pretrained(folder, LLAMA | {"vocab_size": 260, "max_position_embeddings": 1024} | config)
+def open_chat(folder: Path, template: str, added=("<call>", "</call>"), **config) -> ChatSkill:
+    sizes = {"vocab_size": 258 + len(added), "max_position_embeddings": 1024}
+    write_pretrained(folder, LLAMA | sizes | config)
     tokenizer = Tokenizer.from_file(str(folder / "tokenizer.json"))
-    tokenizer.add_tokens([AddedToken(name, normalized=False) for name in ("<call>", "</call>")])
+    tokenizer.add_tokens([AddedToken(name, normalized=False) for name in added])
     tokenizer.save(str(folder / "tokenizer.json"))
     change(folder / "tokenizer_config.json", chat_template=template)
     return ChatSkill(open_base(str(folder)).base, 2)
@@ -44,7 +45,9 @@ def open_chat(folder: Path, template: str, **config) -> ChatSkill:
 def begin(skill: ChatSkill, seed=0, **arguments):
     encoded = canonical(read := skill.read({"messages": [QUESTION], **arguments}))
     assert skill.read(parse_object(encoded, "it")) == read
-    return skill.begin(ReadQuestion(ModelQuestion(Skill.CHAT, b"{}", seed, version=3), read))
+    return skill.begin(
+        ReadQuestion(ModelQuestion(Skill.CHAT, b"{}", seed, version=skill.version), read)
+    )
 
 
 def tokens_of(skill: ChatSkill, words: str) -> list[int]:
