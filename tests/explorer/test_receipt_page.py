@@ -84,7 +84,7 @@ def changed(receipt):
         (claiming(is_ai_generated="yes"), "malformed", "`is_ai_generated`"),
         (claiming(skill="guess"), "malformed", "guess"),
         (claiming(version=3), "malformed", "`version`"),
-        (claiming(version=5), "unproven", "newer AIOS"),
+        (claiming(version=7), "unproven", "newer AIOS"),
         (good | {"steps": [{}]}, "false", "The steps are not"),
         ({"receipts": [good, good]}, "unproven", "list of receipts"),
         ({"receipts": [claiming(base={"name": "a/b"})]}, "unproven", "pretrained"),
@@ -96,6 +96,8 @@ def of_version_4(solo, claim):
     bare = signed(solo, claim, rules=3, steps=hash_steps(steps))
     return [
         (signed(solo, claim, rules=3, skill=Skill.RERANK), "genuine", "answers of version 3"),
+        (signed(solo, claim, rules=4), "genuine", "answers of version 4"),
+        (signed(solo, claim, rules=5), "genuine", "answers of version 5"),
         (replace(bare, steps=steps), "genuine", "only the command checks that they follow"),
         (replace(bare, steps=({"result": "other"},)), "false", "The steps are not"),
         (bare, "false", "The steps are not"),

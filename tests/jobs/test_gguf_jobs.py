@@ -31,11 +31,13 @@ from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.engines import EngineId, EnginePart
 from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import ZERO_HASH
+from tests.compute.batch.local_runs import chat_line, write_chats
 from tests.compute.fitting.neural_cases import forge, last_state, plan_case, settings_of
 from tests.compute.pretrained import tuning
 from tests.compute.pretrained.gguf_models import LLAMA, QWEN3, publish, write_gguf
 from tests.compute.pretrained.test_hub import Hub, serving
 from tests.hub.test_answers import repeated
+from tests.hub.thinkers import SWITCHED, write_thinker
 from tests.jobs.buying import account, alice, check_run, refusal, wait_until
 from tests.jobs.confidential import Purchase, terms_for
 from tests.jobs.inputs import write_inputs
@@ -59,6 +61,7 @@ def net(tmp_path_factory):
     write_gguf(root / FILE)
     publish(hub := Hub(root / "source"), QWEN3 | {"max_position_embeddings": 2048})
     allowed = write_gguf(root / "theirs" / "tiny.gguf"), root / "decoder", "owner/*"
+    allowed += (write_thinker(root / "thinker", SWITCHED),)
     with (
         serving(hub, "127.0.0.1") as url,
         serving(hub, "127.0.0.2") as hub.storage_url,
@@ -127,6 +130,17 @@ def test_a_dispute_catches_the_liar_of_a_confidential_batch(net, aios, worker, c
     assert [dispute.outcome for dispute in summary.disputes] == [DisputeOutcome.STRUCK]
     assert (cheat.has_bond, worker.has_bond) == (False, True)
     aios("verify", "job", "secret.jsonl")
+
+
+def test_thoughts_and_samplers_are_audited_and_travel_in_secret(net, aios):
+    asked = {"reasoning_effort": "low", "max_tokens": 12, "temperature": 1, "top_k": 1}
+    write_chats(Path("think.jsonl"), chat_line("a", **asked), chat_line("b", **asked))
+    command, before = ("job", "run", "chat", "think.jsonl", "--model", "thinker"), account(net)
+    check_run(net, aios, command, aios(*command, "-o", "open.jsonl", "--yes"), before)
+    assert aios("verify", "job", "open.jsonl", "--all")["unaudited_parts"] == 0
+    Purchase(net, "closed.jsonl", ("chat", "think.jsonl", "thinker")).finish(terms_for())
+    assert Path("closed.jsonl").read_text() == Path("open.jsonl").read_text()
+    assert Path("open.jsonl").read_text().count('"reasoning_content": "Hm"') == 2
 
 
 def test_a_file_that_nobody_has_allowed_costs_nothing(net, aios):

@@ -135,7 +135,8 @@ class ChatTask(RowTask):
         body = read_body(request, URL)
         usual, form = with_usual_messages(body), body.get("response_format")
         with suppress(Invalid):
-            if self.skill.differs_in_5(chat_arguments(usual, 5)) or not _is_taken_by_4(usual):
+            arguments = chat_arguments(usual, 5)
+            if not _is_taken_by_4(usual) or self.skill.differs_in_5(arguments):
                 return 5, RequestReader.SECOND
         if body.get("tools") or (form and form != {"type": "text"}):
             return 4, RequestReader.SECOND

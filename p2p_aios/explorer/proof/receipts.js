@@ -4,9 +4,9 @@ import { isSigned } from "./certificates.js";
 import { bytesToHex, hexToBytes, sha256, signingDigest, utf8ToBytes } from "./codec.js";
 import { ProofFault } from "./fault.js";
 
-const VERSION = 4;
+const VERSION = 6;
 /** The version of the answer, by that of its claim. Only a pretrained model has claims of version 3. */
-export const RULES = { 1: 1, 2: 2, 4: 3 };
+export const RULES = { 1: 1, 2: 2, 4: 3, 5: 4, 6: 5 };
 const INPUT_BYTES_MAX = 60 << 10;
 const PIXELS_BYTES_MAX = 3 << 19;
 const NAME_BYTES_MAX = 64;
