@@ -109,7 +109,10 @@ def describe_dropped(template: ChatTemplate, messages: Sequence[ChatMessage]) ->
         else:
             yield "the base's chat template drops thoughts, so they are not learned"
     if template.skips_thinking and any(sign in written for sign in signs.values()):
-        yield "thoughts are learned, but in AIOS this base answers with its thinking turned off"
+        yield (
+            "thoughts are learned, but this base answers with its thinking turned off, unless a "
+            "chat has `enable_thinking`"
+        )
     for text in texts:
         if text.strip() not in written:
             yield "the base's chat template drops or rewrites some messages"

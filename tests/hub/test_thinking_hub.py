@@ -4,6 +4,7 @@ import json
 from dataclasses import replace
 
 import httpx
+import openai
 import pytest
 
 from compute.answers.envelopes import compare_envelope
@@ -25,7 +26,7 @@ from p2p_aios.units import AIOS
 from tests.compute.pretrained.tuning import chat
 from tests.hub.acting.acted import open_acting
 from tests.hub.chain import CHAPTERS, open_chain
-from tests.hub.serving import ROW, agents_of, open_hub
+from tests.hub.serving import ROW, agents_of, hub_in_thread, open_hub
 from tests.hub.test_following import signed_again
 from tests.hub.thinkers import ALWAYS, SWITCHED, write_thinker
 from tests.rpc.world import ALICE
@@ -106,6 +107,22 @@ async def test_a_response_has_an_item_for_its_thought_and_takes_it_back(thinkers
     assert next_turn["receipt"]["input"]["messages"][1]["reasoning_content"] == "Hm"
     thought["content"][0]["text"] = "Forged"
     assert compare_envelope(parse_receipt(whole), {})[0]
+
+
+def test_the_library_of_openai_assembles_streams_with_thoughts(thinkers):
+    with hub_in_thread(agents_of(thinkers, "always")) as url:
+        direct = httpx.Client(trust_env=False)
+        with openai.OpenAI(base_url=f"{url}/v1", api_key="none", http_client=direct) as client:
+            with client.responses.stream(model="always", input="?") as stream:
+                response = stream.get_final_response()
+            with client.chat.completions.stream(model="always", messages=chat("?")) as stream:
+                message = stream.get_final_completion().choices[0].message
+    assert (message.reasoning_content, message.content, response.output_text) == (
+        "Hm",
+        "true",
+        "true",
+    )
+    assert differences(response.to_dict()) == ()
 
 
 async def test_a_caller_gets_only_what_it_can_check(thinkers):

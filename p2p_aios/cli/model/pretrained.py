@@ -130,10 +130,8 @@ def chat(
     sampling = checked(TokenSampling)(temperature, top_p, seed, top_k, min_p, *penalties)
     if message is not None and not message.strip():
         raise typer.BadParameter("the message is empty")
-    if not temperature and (seed or top_p < 1):
-        warn("--seed and --top-p have no effect without a --temperature")
-    if not temperature and (top_k or min_p):
-        warn("--top-k and --min-p have no effect without a --temperature")
+    if not temperature and (seed or top_p < 1 or top_k or min_p):
+        warn("--seed, --top-p, --top-k and --min-p have no effect without a --temperature")
     if not is_pretrained(model):  # The other formats take long to import.
         refuse_unexported(model)
     tuned = ModelFlags().load(model) if _is_trained(model) else None
