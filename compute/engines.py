@@ -97,7 +97,7 @@ TASKS: Final = {
         "compute.batch.tasks.embed:EmbedTask",
         Skill.EMBED,
         _EMBED_HELP,
-        version=4,
+        version=5,
         endpoint="/v1/embeddings",
         text_row=lambda text, column: {column: text},
     ),

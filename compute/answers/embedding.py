@@ -1,4 +1,4 @@
-"""Vectors for texts, from an encoder."""
+"""Vectors for texts, from an encoder or from a decoder's last token."""
 
 from collections.abc import Sequence
 from functools import cached_property
@@ -20,10 +20,12 @@ from compute.answers.skills import (
 )
 from compute.answers.transformer import TransformerSkill
 from compute.exact.quantize import Float32s
+from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.last_token import LastTokenEncoder
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
-from p2p_aios.types.pretrained import EmbeddingRule
+from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 
 class EmbedSkill(TransformerSkill):
@@ -92,6 +94,35 @@ class EmbedSkill(TransformerSkill):
         if is_cut and not arguments.get("truncate", rule is not None):
             raise too_long(len(tokens))
         return tokens, is_cut
+
+
+class LastTokenSkill(EmbedSkill):
+    """The same for a decoder, since version 5 of answers."""
+
+    @cached_property
+    def _last_tokens(self) -> LastTokenEncoder:
+        return LastTokenEncoder(self.pretrained.load(Decoder, self._arithmetic))
+
+    def load(self) -> None:
+        self._last_tokens.embed([[0]], normalizes=False)
+
+    def read(self, arguments: Json) -> Json:
+        if self.version < 5:
+            raise Invalid("skill_missing", "a decoder embeds in version 5 of answers; update AIOS")
+        return super().read(arguments)
+
+    def differs_in_5(self, *_: object) -> bool:
+        return True
+
+    def estimate_work(self, tokens: int) -> int:
+        """Count the multiplications for a text, with those of its attention."""
+        sizes = self.pretrained.architecture
+        return tokens * (sizes.parameters + sizes.layers * sizes.heads * sizes.head_width * tokens)
+
+    def vectors(self, sequences: Sequence[list[int]], rule: EmbeddingRule) -> Float32s:
+        if rule.pooling is not Pooling.LAST:
+            raise malformed("a decoder pools only its last token")
+        return self._last_tokens.embed(sequences, rule.normalizes).astype(np.float32)
 
 
 def read_embedded(arguments: Json, schema: Json) -> Json:

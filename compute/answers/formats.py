@@ -27,7 +27,7 @@ from p2p_aios.codec.cid import cid_of, format_cid, matches
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.engines import EngineSpec
-from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, PretrainedBase
+from p2p_aios.types.pretrained import AllowedBases, EmbeddingRule, Pooling, PretrainedBase
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
@@ -126,6 +126,11 @@ class OpenedModel(ABC):
     def output_name(self) -> str:
         """What an output calls it. Checks write outputs again, so it must never change."""
         return self.base.title if self.base else self.format
+
+    @property
+    def pools_last(self) -> bool:
+        """Whether its rule of embedding takes the last token, which AIOS 0.14 cannot read."""
+        return self.embedding is not None and self.embedding.pooling is Pooling.LAST
 
     @property
     def table_purpose(self) -> "TablePurpose | None":

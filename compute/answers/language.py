@@ -4,12 +4,12 @@ from compute.answers.chat import ChatSkill
 from compute.answers.classification import ClassifySkill
 from compute.answers.completion import CompleteSkill
 from compute.answers.decisions import DecideSkill
-from compute.answers.embedding import EmbedSkill
+from compute.answers.embedding import EmbedSkill, LastTokenSkill
 from compute.answers.reranking import RerankSkill
 from compute.answers.skills import ModelSkill
 from compute.export.api import TrainedModel
 from compute.models.lora.recipe import LoraRecipe
-from compute.pretrained.api import find_base
+from compute.pretrained.api import find_base, find_decoder_rule
 from p2p_aios.errors import require
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import PretrainedBase
@@ -31,6 +31,11 @@ def pretrained_skills(base: PretrainedBase, arithmetic: int) -> list[ModelSkill]
         if pretrained.skill is Skill.RERANK:
             return [RerankSkill(base, arithmetic)]
         return [EmbedSkill(base, arithmetic)]
-    if not pretrained.coder.has_template:
-        return [CompleteSkill(base, arithmetic)]
-    return [ChatSkill(base, arithmetic), CompleteSkill(base, arithmetic)]
+    if pretrained.is_bare:
+        return [LastTokenSkill(base, arithmetic)]
+    skills: list[ModelSkill] = [CompleteSkill(base, arithmetic)]
+    if pretrained.coder.has_template:
+        skills.insert(0, ChatSkill(base, arithmetic))
+    if arithmetic > 1 and find_decoder_rule(pretrained):
+        skills.append(LastTokenSkill(base, arithmetic))
+    return skills

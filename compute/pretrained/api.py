@@ -21,6 +21,7 @@ from compute.pretrained.call_syntax import CallSyntax
 from compute.pretrained.config import FAMILIES, PREPROCESSOR, read_settings, write_config
 from compute.pretrained.embedding import (
     embedding_rule,
+    find_decoder_rule,
     read_modules,
     read_processing,
     read_sentence_settings,

@@ -1,6 +1,7 @@
 """Reads how sentence-transformers uses a model. What is not built is refused by name."""
 
 import re
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -9,7 +10,7 @@ from compute.exact.transformer.architecture import unsupported
 from compute.pretrained.config import malformed, read_document, read_settings
 from compute.pretrained.heads import is_sigmoid, read_length
 from compute.pretrained.model import FindFile, Pretrained
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 _FOLDER: Final = re.compile(r"\w[\w.-]{0,100}", re.ASCII)
@@ -22,6 +23,10 @@ _POOLINGS: Final = {
 }
 _OLD_MODE: Final = re.compile(r"pooling_mode_(\w+?)(?:_tokens?)?")
 """Older versions write a truth value for each mode."""
+_NO_ENCODER: Final = (
+    "this model is no encoder, and a decoder embeds only if the files of sentence-transformers "
+    "beside it ask for the pooling lasttoken"
+)
 _HARMLESS: Final = ("padding", "pad_to_multiple_of", "return_tensors")
 _USUAL: Final[dict[str, tuple[object, ...]]] = {
     "truncation": (True, "longest_first", "only_first"),
@@ -34,21 +39,24 @@ _USUAL: Final[dict[str, tuple[object, ...]]] = {
 def embedding_rule(
     pretrained: Pretrained, renew: bool = False, stated: EmbeddingRule | None = None
 ) -> EmbeddingRule:
-    """A model without modules.json gets what that library gives it: the mean, not normalised.
+    """An encoder without modules.json gets what that library gives it: the mean, not normalised.
 
     stated: the rule of a receipt, job or folder that is being checked. It also counts if it only
     ignores `processing_kwargs`, as release 0.13.0 did.
 
     Raises Invalid(`pretrained_misfit`), and as `open_pretrained`.
     """
-    if pretrained.architecture.is_decoder:
-        raise Invalid("pretrained_misfit", "this model is no encoder")
+    is_decoder = pretrained.architecture.is_decoder
     pretrained.check_headless()
     with pretrained.further_files(renew) as fetch:
         if (listing := fetch("modules.json")) is None:
+            if is_decoder:
+                raise Invalid("pretrained_misfit", _NO_ENCODER)
             return EmbeddingRule(Pooling.MEAN, _read_length(pretrained, fetch, {}), False)
         pooling, normalizes = read_modules(listing, fetch)
-        if pooling is Pooling.LAST:
+        if is_decoder and pooling is not Pooling.LAST:
+            raise Invalid("pretrained_misfit", _NO_ENCODER)
+        if not is_decoder and pooling is Pooling.LAST:
             raise unsupported("its pooling is lasttoken, which is only for decoders")
         settings = read_sentence_settings(fetch)
         _check_case(pretrained, settings)
@@ -56,6 +64,15 @@ def embedding_rule(
         if rule == stated or (length := read_processing(settings)) is None:
             return rule
         return replace(rule, tokens=min(length, pretrained.architecture.context))
+
+
+def find_decoder_rule(pretrained: Pretrained) -> EmbeddingRule | None:
+    """Find how a decoder embeds, if it does. For one that only writes, the hub is not asked."""
+    if pretrained.architecture.is_decoder and not pretrained.architecture.is_gguf:
+        with suppress(Invalid, Unavailable):
+            if (pretrained.folder / "modules.json").is_file():
+                return embedding_rule(pretrained)
+    return None
 
 
 def check_cross_encoder(pretrained: Pretrained) -> None:

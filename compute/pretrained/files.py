@@ -151,6 +151,8 @@ def _download(
             raise unsupported(f"its {describe_size(size)} exceed {parameters_max:,} parameters")
         check_memory(size)
         snapshot.check_disk(files)
+        if not outline.takes_images and outline.architecture.is_decoder:
+            snapshot.fetch("modules.json")  # for `find_decoder_rule`
     pretrained = _add_weights(outline, files, snapshot.fetch, hasher)
     snapshot.remember(pretrained.hashes)
     return pretrained

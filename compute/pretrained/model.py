@@ -22,6 +22,7 @@ from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.layers import Tensors
 from compute.exact.transformer.opening import open_model
+from compute.pretrained.bare import is_bare, with_prefix
 from compute.pretrained.config import (
     malformed,
     read_settings,
@@ -203,14 +204,21 @@ class Pretrained:
     @property
     def head(self) -> str | None:
         """As `head_among`. None for images: such a model serves only as the base of a new head."""
-        return None if self.takes_images else head_among(self.tensors or tensor_names(self.weights))
+        names = self.tensors or tensor_names(self.weights)
+        names = list(map(with_prefix, names)) if self.is_bare else names
+        return None if self.takes_images else head_among(names)
+
+    @property
+    def is_bare(self) -> bool:
+        """Whether it is a decoder that was saved only to embed."""
+        return is_bare(self.tensors)
 
     @property
     def skill(self) -> Skill:
         """What it does with texts as it is. Raises as `read_head`."""
         if self.head:
             return Skill.RERANK if self.read_head().is_reranker else Skill.CLASSIFY
-        if not self.architecture.is_decoder:
+        if not self.architecture.is_decoder or self.is_bare:
             return Skill.EMBED
         return Skill.CHAT if self.coder.has_template else Skill.COMPLETE
 

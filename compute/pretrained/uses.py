@@ -16,7 +16,7 @@ HEAD_UNUSED: Final = "the base's own head and its classes are left out; only its
 _KINDS: Final = {
     Skill.CHAT: "a decoder",
     Skill.COMPLETE: "a decoder",
-    Skill.EMBED: "an encoder without a head",
+    Skill.EMBED: "a model for embeddings",
     Skill.CLASSIFY: "a classifier",
     Skill.RERANK: "a reranker",
 }
@@ -61,6 +61,7 @@ def check_decoder(pretrained: Pretrained) -> None:
     with suggesting(FOR_SKILL[Skill.CHAT]):
         if not pretrained.architecture.is_decoder:
             raise Invalid("pretrained_misfit", "this model is an encoder, and cannot chat")
+        _refuse_bare(pretrained, "chat")
 
 
 def check_encoder(pretrained: Pretrained) -> None:
@@ -73,6 +74,7 @@ def check_encoder(pretrained: Pretrained) -> None:
 
 def check_trainable(pretrained: Pretrained) -> None:
     """Check that it can be the base of a training. Raises Invalid(`pretrained_misfit`)."""
+    _refuse_bare(pretrained, "be fine-tuned")
     _refuse_gguf(pretrained, "be fine-tuned; use the safetensors model from which it was made")
 
 
@@ -82,6 +84,13 @@ def check_learns_texts(pretrained: Pretrained) -> None:
     with suggesting(FOR_SKILL[Skill.EMBED]):
         if pretrained.takes_images:
             raise Invalid("pretrained_misfit", "this model takes images, not texts")
+
+
+def _refuse_bare(pretrained: Pretrained, use: str) -> None:
+    if pretrained.is_bare:
+        raise Invalid(
+            "pretrained_misfit", f"this decoder was saved only to embed, and cannot {use}"
+        )
 
 
 def _refuse_gguf(pretrained: Pretrained, use: str) -> None:

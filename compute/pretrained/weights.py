@@ -13,6 +13,7 @@ import safetensors
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.tensor_names import encoder_name
+from compute.pretrained.bare import as_whole
 from compute.pretrained.config import malformed
 from compute.pretrained.stored import FLOAT_TYPES, LFS_POINTER, StoredTensor
 
@@ -43,7 +44,7 @@ def find_tensors(
     wanted = shapes | ({_OUTPUT: shapes[_WORDS]} if is_tied else {})
     for path in files:
         start, entries = _read_header(path)
-        for stored, entry in entries.items():
+        for stored, entry in as_whole(entries, architecture).items():
             if (name := rename(stored)) in found:
                 raise malformed(f"the weights have the tensor {name} twice")
             if name in wanted:

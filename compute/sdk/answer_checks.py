@@ -278,11 +278,12 @@ def recompute_pretrained(
     check(pretrained)
     arithmetic, newest = receipt.claim.arithmetic, pretrained.arithmetic
     has_head = pretrained.skill in (Skill.CLASSIFY, Skill.RERANK)
-    if not (2 if has_head else pretrained.oldest_arithmetic) <= arithmetic <= newest:
+    is_last = pretrained.architecture.is_decoder and receipt.claim.skill is Skill.EMBED
+    if not (2 if has_head or is_last else pretrained.oldest_arithmetic) <= arithmetic <= newest:
         why = _describe_wrong_pass(arithmetic)
         return replace(verification, differences=(*verification.differences, why))
     rule = None
-    if pretrained.skill is Skill.EMBED:
+    if pretrained.skill is Skill.EMBED or is_last:
         rule = embedding_rule(pretrained, stated=receipt.claim.embedding)
     if base.name and folder:
         note = f"your copy is the receipt's model; nothing shows that this is {base.title}"

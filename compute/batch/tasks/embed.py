@@ -7,7 +7,7 @@ The skill needs the `width` of its vectors.
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Self
+from typing import Final, Self
 
 from compute.answers.skills import PIXELS, Json, read_text
 from compute.batch.blocks import Questions, gather_rows
@@ -16,10 +16,39 @@ from compute.batch.embedding_requests import EmbeddingRequests, has_requests
 from compute.batch.encoder_task import EncoderTask
 from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
+from compute.batch.task import BYTES_PER_TOKEN
+from p2p_aios.errors import Invalid
+
+LAST_TOKEN_SINCE: Final = 5
 
 
 class EmbedTask(EncoderTask):
+    """Version 5 adds only the pooling of the last token."""
+
     older_versions = (2,)
+
+    @property
+    def fallbacks(self) -> list[Self]:
+        return [self] if self.model.pools_last else super().fallbacks
+
+    def load(self) -> None:
+        if self.model.pools_last and self.version < LAST_TOKEN_SINCE:
+            raise Invalid(
+                "job_inputs", f"this pooling needs version {LAST_TOKEN_SINCE} of the task"
+            )
+        super().load()
+
+    def in_oldest_version(self, path: Path, options: ReadingOptions) -> Self:
+        if self.model.pools_last:
+            return replace(self, version=LAST_TOKEN_SINCE)
+        return super().in_oldest_version(path, options)
+
+    def estimate_work(self, row: bytes) -> int:
+        if (rule := self.model.embedding) and self.model.pools_last:
+            tokens = min(1 + len(row) // BYTES_PER_TOKEN, rule.tokens)
+            if estimate := getattr(self.skill, "estimate_work", None):
+                return int(estimate(tokens))
+        return super().estimate_work(row)
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         if requests := self._find_requests(path, options):

@@ -63,8 +63,10 @@ class Encoder:
             if pooling is Pooling.MEAN:
                 counts = 1 if normalizes else np.array([[len(own)] for own in states])
                 sums[batch] = self.network.sums(states) / counts
+            elif pooling is Pooling.MAX:
+                sums[batch] = [own.max(0) for own in states]
             else:
-                sums[batch] = [own[0] if pooling is Pooling.CLS else own.max(0) for own in states]
+                sums[batch] = [own[0 if pooling is Pooling.CLS else -1] for own in states]
         pooled = self.network.normalized(sums) if normalizes else sums
         return widened(pooled) + 0.0  # the sum turns -0.0 into 0.0
 

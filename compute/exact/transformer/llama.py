@@ -135,6 +135,10 @@ class Llama:
         """The logits of what follows each token: (tokens, vocabulary)."""
         return self._output(tape, self._norm(tape, x))
 
+    def final_states(self, x: Float32s) -> Float32s:
+        """Apply the last norm."""
+        return self._norm(Tape(self._kernels), Node(x)).value
+
     def adapted(self, factors: LoraFactors) -> Self:
         other = copy(self)
         other._adapters = constant_adapters(factors)

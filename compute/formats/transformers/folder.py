@@ -67,7 +67,7 @@ class FolderModel(TransformersModel):
         from compute.answers.reranking import RerankSkill
 
         if self.source.architecture.is_decoder:
-            return [ChatSkill(self.source, self.version)]
+            return [] if self.pools_last else [ChatSkill(self.source, self.version)]
         if self.source.read_head().is_reranker:
             return [RerankSkill(self.source, self.version)]
         return [ClassifySkill(self.source, self.version)]

@@ -13,13 +13,20 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, Self
 
 from compute.answers.api import ModelUse, OpenedModel, skills_of
-from compute.answers.embedding import EmbedSkill
+from compute.answers.embedding import EmbedSkill, LastTokenSkill
 from compute.answers.skills import ModelSkill
 from compute.engines import FORMATS, load_code
 from compute.exact import transformer
 from compute.features.document import ImageFeature
 from compute.formats.transformers.pixels import PixelEmbedSkill
-from compute.pretrained.api import Pretrained, check_use, embedding_rule, find_base, open_base
+from compute.pretrained.api import (
+    Pretrained,
+    check_use,
+    embedding_rule,
+    find_base,
+    find_decoder_rule,
+    open_base,
+)
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
@@ -61,12 +68,13 @@ class TransformersModel(OpenedModel):
         check = partial(check_use, skill=use.skill, stated=stated)
         pretrained = open_base(name, use.on_progress, use.parameters_max, check=check)
         skill = use.skill or pretrained.skill
-        model = cls._of(pretrained, find_rule(pretrained, stated) if skill is Skill.EMBED else None)
+        rule = find_rule(pretrained, stated) if skill is Skill.EMBED else None
+        model = cls._of(pretrained, rule if use.skill else rule or find_decoder_rule(pretrained))
         if recorded and recorded.base and pretrained.with_id(recorded.base.id):
             # The same files may have several names.
             return replace(model, base=recorded.base)
-        if skill in (Skill.CLASSIFY, Skill.RERANK):
-            return model  # Version 1 has no heads.
+        if skill in (Skill.CLASSIFY, Skill.RERANK) or (rule and model.pools_last):
+            return model  # Version 1 has no heads, and no such pooling.
         return replace(model, oldest_version=pretrained.oldest_arithmetic)
 
     @classmethod
@@ -124,6 +132,10 @@ class TransformersModel(OpenedModel):
         if self.embedding and not pretrained.architecture.is_decoder:
             # Even if it has a head, because release 0.13.0 embeds with such a model.
             return [EmbedSkill(pretrained, self.version)]
+        if self.pools_last and self.version > 1:
+            # A worker has the rule from its job, and perhaps not the files that state it.
+            others = [own for own in self._own_skills() if own.skill is not Skill.EMBED]
+            return [*others, LastTokenSkill(pretrained, self.version)]
         return self._own_skills()
 
     def _own_skills(self) -> list[ModelSkill]:

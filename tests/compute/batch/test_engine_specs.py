@@ -188,7 +188,7 @@ def test_an_unknown_engine_is_refused(tasks, judge):
     spec = tasks["encoder"].spec
     for change in (
         *({"name": name} for name in ("embed/other", "other/transformers", "rerank/trained")),
-        {"task_version": 5},
+        {"task_version": 255},
         {"format_version": 3},
     ):
         assert judge(replace(spec, engine=replace(spec.engine, **change))) == "unknown_engine"

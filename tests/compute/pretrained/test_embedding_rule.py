@@ -63,7 +63,7 @@ def test_without_modules_the_tokenizer_gives_the_length(tmp_path, length, tokens
 @pytest.mark.parametrize(
     ("file", "values", "word"),
     [
-        ("1_Pooling/config", {"pooling_mode_lasttoken": True}, "lasttoken"),
+        ("1_Pooling/config", {"pooling_mode_lasttoken": True}, "lasttoken, which is only"),
         ("1_Pooling/config", {"pooling_mode": ["cls", "mean"]}, "cls and mean"),
         ("sentence_bert_config", {"do_lower_case": True}, "do_lower_case"),
         ("sentence_bert_config", {"max_seq_length": "long"}, "max_seq_length"),

@@ -5,7 +5,7 @@ the same on every machine. The row has paid for that with the two passes over ea
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Final, Protocol
+from typing import Protocol
 
 import numpy as np
 
@@ -13,14 +13,12 @@ from compute.exact.graph import doubles
 from compute.exact.graph.form import Tensor
 from compute.exact.graph.meter import check
 from compute.exact.quantize import Float32s, Float64s
+from compute.exact.transformer.last_token import unit_length
 from compute.formats.onnx.document import GraphDocument, GraphEncoder
 from compute.formats.onnx.questions import RunningGraph
 from compute.formats.onnx.tokens import MASK
 from p2p_aios.errors import Invalid, require
 from p2p_aios.types.pretrained import Pooling
-
-_NORM_MIN: Final = 1e-12
-"""As in PyTorch, so that a vector of zeros stays one."""
 
 
 class _Described(Protocol):
@@ -74,7 +72,7 @@ def pool_outputs(encoder: GraphEncoder, outputs: Sequence[Tensor], mask: Tensor 
             check(len(states), "the row has no token")
             vector = _pool(states.astype(np.float64), encoder.pooling)
         if encoder.normalizes:
-            vector = vector / max(np.sqrt((vector * vector).cumsum()[-1]), _NORM_MIN)
+            vector = unit_length(vector)
         if encoder.has_sigmoid:
             vector = doubles.sigmoid(vector)
         result = vector.astype(np.float32) + np.float32(0)  # The sum turns -0.0 into 0.0.
