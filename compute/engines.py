@@ -142,14 +142,14 @@ FORMATS: Final = {
     "transformers": FormatEntry(
         "compute.formats.transformers.model:TransformersModel",
         (Skill.EMBED, Skill.CLASSIFY, Skill.CHAT, Skill.RERANK),
-        version=2,
+        version=4,
     ),
     "folder": FormatEntry(
         "compute.formats.transformers.folder:FolderModel",
         (Skill.EMBED, Skill.CLASSIFY, Skill.CHAT, Skill.RERANK),
-        version=2,
+        version=4,
     ),
-    "gguf": FormatEntry("compute.formats.transformers.gguf:GgufModel", (Skill.CHAT,), version=3),
+    "gguf": FormatEntry("compute.formats.transformers.gguf:GgufModel", (Skill.CHAT,), version=5),
 }
 DEFAULT_FORMAT: Final = "transformers"
 """It gets the names that no format recognizes, because they may be those of Hugging Face."""

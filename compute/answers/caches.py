@@ -26,9 +26,11 @@ class _KeptCache:
 class KeptCaches:
     """The oldest ones make room."""
 
-    def __init__(self, opening: KeyValueCache, token_bytes: int) -> None:
-        """opening: it holds nothing of a caller, and serves all."""
+    def __init__(self, opening: KeyValueCache, token_bytes: int, state_bytes: int = 0) -> None:
+        """opening: it holds nothing of a caller, and serves all. The sizes are a `Decoder`'s."""
         self._opening, self._token_bytes = opening, token_bytes
+        self._state_room = -(-state_bytes // token_bytes)
+        """The states of recurrent layers take as much as so many tokens."""
         self._kept: list[_KeptCache] = []
 
     def resume(self, caller: bytes | None, prompt: Tokens, room: int) -> KeyValueCache:
@@ -42,6 +44,7 @@ class KeptCaches:
         if caller is None:
             return
         most = (memory.free_bytes() // self._token_bytes + self._count_room()) // KEPT_ONE_OF
+        most = max(0, most - self._state_room)
         length = min(len(cache.tokens), most - most % cache_room(1))
         self._kept = [
             kept
@@ -60,4 +63,4 @@ class KeptCaches:
             self._kept.clear()
 
     def _count_room(self) -> int:
-        return sum(cache_room(len(kept.cache.tokens)) for kept in self._kept)
+        return sum(cache_room(len(kept.cache.tokens)) + self._state_room for kept in self._kept)

@@ -45,7 +45,7 @@ from compute.answers.tool_calls import CallingForm
 from compute.answers.tool_prompts import encode_question, has_dialect, syntax_of
 from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
-from compute.exact.transformer import GGUF_VERSION
+from compute.exact.transformer import GGUF_VERSIONS
 from compute.exact.transformer.decoder import shared_length
 from compute.pretrained.api import (
     ROLES,
@@ -129,7 +129,7 @@ class WritingSkill(TransformerSkill, ABC):
     @property
     def input_bytes_max(self) -> int:
         """Of a question, as canonical JSON."""
-        return GGUF_INPUT_BYTES_MAX if self._arithmetic == GGUF_VERSION else LONG_INPUT_BYTES_MAX
+        return GGUF_INPUT_BYTES_MAX if self._arithmetic in GGUF_VERSIONS else LONG_INPUT_BYTES_MAX
 
     @property
     def is_in_memory(self) -> bool:

@@ -69,6 +69,8 @@ class OpenedModel(ABC):
     """How its images are read, if it takes such."""
     row_work: int = 0
     """Multiplications for one row, for prices and deadlines. For texts they follow from `base`."""
+    idle_parameters: int = 0
+    """Those of `base` that one token does not need, such as the experts that it does not choose."""
     files: tuple[Path, ...] = ()
     """From which it was opened. No output may replace them."""
     label: str = ""

@@ -137,7 +137,7 @@ class AnswerReceipt:
 
 def input_limit(arithmetic: int) -> int | None:
     """Find the most bytes of a receipt's input. None: the default of `encode_input`."""
-    return GGUF_INPUT_BYTES_MAX if arithmetic == transformer.GGUF_VERSION else None
+    return GGUF_INPUT_BYTES_MAX if arithmetic in transformer.GGUF_VERSIONS else None
 
 
 def hash_steps(steps: Sequence[Json]) -> Hash | None:
@@ -201,7 +201,7 @@ def _parse_bare(value: Any) -> AnswerReceipt:
         raise _malformed("it needs the objects `claim`, `input` and `output`")
     version, fields = value["claim"].get("version"), dict(value)
     arithmetic = value["claim"].get("arithmetic", 1)
-    if _exceeds(version, RECEIPT_VERSION) or _exceeds(arithmetic, transformer.GGUF_VERSION):
+    if _exceeds(version, RECEIPT_VERSION) or _exceeds(arithmetic, transformer.NEWEST_VERSION):
         raise Invalid("receipt_too_new", "a newer AIOS has made this receipt; update this one")
     if "rules" in value["claim"]:
         raise _malformed("in JSON, a claim names its rules only by `version`")

@@ -83,7 +83,7 @@ class AnswerWriter:
         """opening: tokens with which most prompts begin."""
         self._decoder, self._coder = decoder, coder
         decoder.next_logits(opening, cache := KeyValueCache())
-        self._kept = KeptCaches(cache, decoder.token_bytes)
+        self._kept = KeptCaches(cache, decoder.token_bytes, decoder.state_bytes)
         self._speculator = Speculator(decoder, coder.stops, drafters) if drafters else None
         self.answers: dict[int, GrowingAnswer] = {}
 
@@ -147,7 +147,7 @@ class AnswerWriter:
         for number, answer in self.answers.items():
             if answer.has_ended:
                 continue
-            size = cache_room(answer.end) * (self._decoder.token_bytes + drafting_bytes)
+            size = self._decoder.cache_bytes(answer.end) + cache_room(answer.end) * drafting_bytes
             if not answer.cache.tokens:
                 if admitted and RUNNING_ONE_OF * (held + size) > memory.free_bytes() + held:
                     break
@@ -162,7 +162,7 @@ class AnswerWriter:
 
     def _open_cache(self, answer: GrowingAnswer) -> None:
         """Raises as `require_memory`. To shorten the answer would give another one."""
-        size = cache_room(answer.end) * self._decoder.token_bytes
+        size = self._decoder.cache_bytes(answer.end)
         if self._speculator and memory.with_margin(size) > memory.free_bytes():
             self._speculator.give_way()
         self._kept.give_way(size)

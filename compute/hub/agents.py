@@ -37,7 +37,7 @@ from compute.hub.acting.loop import ToolLoop, refuse_callers_tools
 from compute.hub.acting.toolbox import Toolbox
 from compute.hub.batching import Batcher, OnPiece, naming_input
 from compute.hub.cashier import Cashier
-from compute.hub.old_callers import check_addition, check_gguf, too_old_for
+from compute.hub.old_callers import check_addition, check_pass, too_old_for
 from compute.hub.served import ServedModel
 from compute.hub.uploads import describe_image, too_large, with_pixels
 from p2p_aios.codec import schema
@@ -204,8 +204,7 @@ class HubAgent:
         served, own = self.served, self.skill(skill)
         if served.batcher_v1 is None:
             payment.arithmetic = served.arithmetic
-        # Of an old caller's versions, only `answers` reaches an agent that is a tool.
-        check_gguf(payment.arithmetic, payment.takes_gguf and payment.answers > TOOLS_VERSION)
+        check_pass(payment.arithmetic, payment.answers, payment.takes_gguf)
         running = served.batcher_v1 if payment.arithmetic == 1 else served.batcher
         batcher, height = require(running, "a served model runs"), served.height
         read: list[Json] = []

@@ -93,6 +93,12 @@ def find_base(
             f"{wanted.id.hex()}; set {FOLDERS_VARIABLE} to it",
         )
     pretrained = pretrained.with_id(wanted.id) or pretrained
+    if allowed is not None and pretrained.needs_naming and not _is_named(wanted, allowed):
+        raise Invalid(
+            "base_not_allowed",
+            f"the architecture of {wanted.title} has run only with random weights, so OWNER/* "
+            "does not cover it; allow it by its own name",
+        )
     if (pretrained.base.id, pretrained.base.parameters) != (wanted.id, wanted.parameters):
         raise Invalid("base_differs", f"{wanted.title} has other files than the task names")
     return pretrained
@@ -131,9 +137,12 @@ def find_opened(
 
 
 def _is_allowed(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
+    return accept_bases(allowed).covers(wanted) or _is_named(wanted, allowed)
+
+
+def _is_named(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
     """Also by a former id for which the statement to the chain has no room."""
-    named = (open_base(name).with_id(wanted.id) for name in allowed.models)
-    return accept_bases(allowed).covers(wanted) or any(named)
+    return any(open_base(name).with_id(wanted.id) for name in allowed.models)
 
 
 def _may_download(wanted: PretrainedBase, allowed: AllowedBases) -> bool:

@@ -62,7 +62,7 @@ class WeightFormat(Protocol):
 
     @property
     def arithmetic(self) -> int:
-        """The newest version of the exact pass that runs such files."""
+        """The version of the exact pass for such files, unless a model needs a later one."""
 
     def files(self, model: "Pretrained", /) -> list[Path]:
         """List the files that have weights."""
@@ -199,7 +199,22 @@ class Pretrained:
     @property
     def arithmetic(self) -> int:
         """The newest version of the exact pass that runs it."""
-        return self.format.arithmetic
+        return max(self.format.arithmetic, self.sizes.oldest_arithmetic)
+
+    @property
+    def needs_naming(self) -> bool:
+        """As in `Design`."""
+        return not self.takes_images and self.architecture.needs_naming
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """What its user should know before trusting its results."""
+        if not self.needs_naming:
+            return ()
+        return (
+            f"AIOS has run the architecture {self.architecture.variant} only with random weights, "
+            "so check some answers. Workers and validators must allow this model by its own name",
+        )
 
     @property
     def head(self) -> str | None:

@@ -21,7 +21,7 @@ from compute.exact.compiler_progress import watching_compiler
 from compute.exact.float32.kernels import CACHE_LINE_BYTES
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.frozen import Arranged
-from compute.exact.transformer.opening import name_arrangement, open_llama, prepare_steps
+from compute.exact.transformer.opening import name_arrangement, open_decoder, prepare_steps
 from compute.pretrained.hashes import sized_step
 from compute.pretrained.model import Pretrained, find_listener
 from compute.pretrained.room import check_memory
@@ -33,7 +33,13 @@ from p2p_aios.system.copies.writing import PartialCopy, open_partial
 
 SHARED_BYTES_MIN: Final = 64 << 20
 """A smaller model is arranged in a moment."""
-_ARRANGING_FOLDERS: Final = ("exact/float32", "exact/quantized", "exact/transformer", "pretrained")
+_ARRANGING_FOLDERS: Final = (
+    "exact/float32",
+    "exact/quantized",
+    "exact/transformer",
+    "exact/architectures",
+    "pretrained",
+)
 _PLACE: Final = struct.Struct("<Q")
 
 log = logging.getLogger(__name__)
@@ -67,7 +73,7 @@ def load_shared(
     if copy is None:
         return model.load(Decoder, arithmetic, on_progress)
     with model.open_files(on_progress) as tensors:
-        network = open_llama(model.architecture, tensors, arithmetic, _CopyReader(copy).load())
+        network = open_decoder(model.architecture, tensors, arithmetic, _CopyReader(copy).load())
         prepare_steps(network, arithmetic)
     return Decoder(network, copy)
 
@@ -109,7 +115,7 @@ def _arrange(
     log.info("arranging %s for later starts, in %s", model.title, new.path.parent)
     arranged: Arranged = {}
     with model.open_tensors(on_progress=on_progress, is_kept=True) as tensors:
-        network = open_llama(model.architecture, tensors, arithmetic, arranged)
+        network = open_decoder(model.architecture, tensors, arithmetic, arranged)
     log.info(step := sized_step("writing the arranged model", model.weights_bytes))
     is_written = new.publish(_CopyWriter().list_pieces(arranged), partial(on_progress, step))
     return None if is_written else Decoder(network)

@@ -76,6 +76,12 @@ def check_trainable(pretrained: Pretrained) -> None:
     """Check that it can be the base of a training. Raises Invalid(`pretrained_misfit`)."""
     _refuse_bare(pretrained, "be fine-tuned")
     _refuse_gguf(pretrained, "be fine-tuned; use the safetensors model from which it was made")
+    sizes = None if pretrained.takes_images else pretrained.architecture
+    if sizes and sizes.is_decoder and not sizes.is_trainable:
+        why = f"the architecture {sizes.variant} cannot be fine-tuned"
+        if sizes.design.is_trainable:
+            why = "a model with YaRN or linear scaling of its positions cannot be fine-tuned"
+        raise Invalid("pretrained_misfit", f"{why}; it only writes text")
 
 
 def check_learns_texts(pretrained: Pretrained) -> None:

@@ -15,12 +15,17 @@ from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.tensor_names import encoder_name
 from compute.pretrained.bare import as_whole
 from compute.pretrained.config import malformed
+from compute.pretrained.joined import cut_tensor, list_forms
 from compute.pretrained.stored import FLOAT_TYPES, LFS_POINTER, StoredTensor
 
 _WORDS: Final = "model.embed_tokens.weight"
 _OUTPUT: Final = "lm_head.weight"
-_NO_HEAD: Final = re.compile(r"(embeddings|encoder|model|lm_head|pooler|cls)\.|vocab_")
-"""The layers, and what only pretraining has used."""
+_NO_HEAD: Final = re.compile(
+    r"(embeddings|encoder|model|lm_head|pooler|cls|mtp"
+    r"|language_model|vision_tower|multi_modal_projector)\.|vocab_"
+)
+"""The layers, what only pretraining has used, and what reads a decoder's images."""
+_WRAPPED: Final = re.compile(r"^(?:model\.language_model\.|language_model\.(model\.|lm_head\.))")
 
 
 def find_tensors(
@@ -40,17 +45,20 @@ def find_tensors(
     if isinstance(architecture, ImageArchitecture):
         rename = partial(re.sub, rf"^{architecture.model_type}\.", "")
     elif architecture.is_decoder:
-        is_tied, rename = not architecture.has_own_output, str
+        is_tied = not architecture.has_own_output
+        rename = partial(_decoder_name, architecture.design.renamed)
     wanted = shapes | ({_OUTPUT: shapes[_WORDS]} if is_tied else {})
+    forms = list_forms(wanted)
     for path in files:
         start, entries = _read_header(path)
         for stored, entry in as_whole(entries, architecture).items():
-            if (name := rename(stored)) in found:
+            if not (parts := forms.get(name := rename(stored))):
+                continue
+            if not found.keys().isdisjoint(parts):
                 raise malformed(f"the weights have the tensor {name} twice")
-            if name in wanted:
-                _check(name, entry, wanted[name])
-                offset, dtype = start + entry["data_offsets"][0], FLOAT_TYPES[entry["dtype"]]
-                found[name] = StoredTensor(path, offset, wanted[name], dtype)
+            offset, dtype = start + entry["data_offsets"][0], _find_type(name, entry)
+            tensor = StoredTensor(path, offset, tuple(entry["shape"]), dtype)
+            found |= cut_tensor(tensor, {part: wanted[part] for part in parts}, name, "config.json")
     if is_tied and (output := found.pop(_OUTPUT, None)):
         words = found.setdefault(_WORDS, output)
         if words is not output and not np.array_equal(words.read(), output.read()):
@@ -87,8 +95,15 @@ def _read_header(path: Path) -> tuple[int, dict[str, Any]]:
             raise malformed(f"{path.name} is no safetensors file, or is not complete") from None
 
 
-def _check(name: str, entry: Mapping[str, Any], shape: tuple[int, ...]) -> None:
+def _decoder_name(renamed: Mapping[str, str], stored: str) -> str:
+    """What a plan calls a tensor. A model that also reads images has its decoder under a prefix."""
+    name = _WRAPPED.sub(lambda match: match[1] or "model.", stored)
+    for old, new in renamed.items():
+        name = name.replace(old, new)
+    return f"{name}.weight" if name.endswith("_proj") else name  # Stacked experts are no modules.
+
+
+def _find_type(name: str, entry: Mapping[str, Any]) -> np.dtype[Any]:
     if (kind := str(entry["dtype"])) not in FLOAT_TYPES:
         raise unsupported(f"{name} is of the type {kind}, not {' or '.join(FLOAT_TYPES)}")
-    if tuple(entry["shape"]) != shape:
-        raise malformed(f"by config.json, {name} must have the shape {list(shape)}")
+    return FLOAT_TYPES[kind]

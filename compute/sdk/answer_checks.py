@@ -28,7 +28,7 @@ from compute.answers.envelopes import compare_envelope, fairness_remark
 from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
-from compute.exact.transformer import GGUF_VERSION
+from compute.exact.transformer import GGUF_VERSIONS
 from compute.export.api import TrainedModel, inherited_rule
 from compute.export.chain_api import ProvenModel, check_proofs, fetch_proofs, name_of, read_proofs
 from compute.export.descriptions import full_name
@@ -331,7 +331,7 @@ def _check_pretrained(receipt: AnswerReceipt, base: PretrainedBase) -> AnswerVer
         return AnswerVerification(("the receipt names both a pretrained model and another one",))
     if claim.arithmetic != 1 and not is_transformer(base):
         return AnswerVerification(("the receipt names an exact pass, but no transformer",))
-    if base.name and base.names_gguf != (claim.arithmetic == GGUF_VERSION):
+    if base.name and base.names_gguf != (claim.arithmetic in GGUF_VERSIONS):
         return AnswerVerification((_describe_wrong_pass(claim.arithmetic),))
     return _check_remarks(AnswerVerification((), trusts="signer", is_proven=False), receipt, None)
 

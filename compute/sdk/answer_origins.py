@@ -19,7 +19,7 @@ from compute.answers.api import (
     read_steps,
 )
 from compute.answers.skills import Json
-from compute.exact.transformer import GGUF_VERSION
+from compute.exact.transformer import GGUF_VERSIONS
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.tables.names import quoted
@@ -78,7 +78,7 @@ def read_origin(receipt: AnswerReceipt) -> AnswerOrigin:
     """Unfold a receipt whose steps follow from each other."""
     claim, offer = receipt.claim, _offer_of(receipt)
     if claim.base is not None:
-        place = "from a GGUF file" if claim.arithmetic == GGUF_VERSION else "from a folder"
+        place = "from a GGUF file" if claim.arithmetic in GGUF_VERSIONS else "from a folder"
         model, model_id = f"pretrained: {claim.base.name or place}", claim.base.id.hex()
         if not is_transformer(claim.base):
             model = "from a file"

@@ -255,7 +255,7 @@ class HubClient:
                     if listener is not None:
                         listener(piece)
 
-        headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.GGUF_VERSION)}
+        headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.NEWEST_VERSION)}
         headers[ANSWERS_HEADER] = str(self._answers)
         wait_s = ANSWER_S_MAX if SIGNATURE_HEADER in headers else SILENCE_S_MAX
         timeout = httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX, read=wait_s)

@@ -373,6 +373,8 @@ def describe_pretrained(pretrained: Pretrained, warn: Callable[[str], None]) -> 
         "commit": pretrained.commit,
         "folder": str(pretrained.folder),
     }
+    for note in pretrained.notes:
+        warn(note)
     if pretrained.former is not pretrained:
         fields["former_id"] = pretrained.former.id
     try:
@@ -404,4 +406,6 @@ def _describe_sizes(pretrained: Pretrained) -> dict[str, object]:
         return {"kind": "image encoder", "parameters": images.parameters, **sides}
     sizes = pretrained.architecture
     kind = "decoder" if sizes.is_decoder else "encoder"
-    return {"kind": kind, "parameters": sizes.parameters, "context": sizes.context}
+    idle = sizes.idle_parameters
+    active = {"active_parameters": sizes.parameters - idle} if idle else {}
+    return {"kind": kind, "parameters": sizes.parameters, **active, "context": sizes.context}

@@ -54,14 +54,14 @@ def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
 
 def open_bases(asked: OpenBases, _: Sequence[bytes]) -> Answered[BasesOpened]:
     """Raises as `accept_bases` and `check_arithmetic`."""
-    from compute.exact.transformer import GGUF_VERSION
+    from compute.exact.transformer import GGUF_VERSION, GGUF_VERSIONS
     from compute.exact.transformer.known import check_arithmetic
     from compute.pretrained.api import accept_bases, open_base
 
     for arithmetic in ARITHMETIC_LEARNING:
         check_arithmetic(arithmetic)
     accepted = accept_bases(asked.allowed)
-    if any(open_base(name).arithmetic == GGUF_VERSION for name in asked.allowed.models):
+    if any(open_base(name).arithmetic in GGUF_VERSIONS for name in asked.allowed.models):
         check_arithmetic(GGUF_VERSION)  # The first audit then need not wait for the compiler.
     if asked.allowed.brought_mib:
         from compute.exact.graph.known import checked_loops

@@ -9,7 +9,7 @@ import numpy as np
 from compute.answers.caches import KeptCaches
 from compute.answers.drafts.drafter import Draft, Guess
 from compute.exact.quantize import Float64s, Int64s
-from compute.exact.transformer.decoder import Decoder, KeyValueCache, cache_room
+from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.sampling import TokenSampling, restrict
 from p2p_aios.errors import Invalid
 from p2p_aios.system import memory
@@ -55,7 +55,7 @@ class ModelDrafter:
 
     def clear(self) -> None:
         self._followed: dict[int, _Followed] = {}
-        self._kept = KeptCaches(KeyValueCache(), self.token_bytes)
+        self._kept = KeptCaches(KeyValueCache(), self.token_bytes, self._decoder.state_bytes)
 
     def release(self, number: int) -> None:
         if followed := self._followed.pop(number, None):
@@ -94,7 +94,7 @@ class ModelDrafter:
             return None
         if draft.number not in self._followed:
             room = min(draft.end, self._sizes.context)
-            if CACHE_ONE_OF * cache_room(room) * self.token_bytes > memory.free_bytes():
+            if CACHE_ONE_OF * self._decoder.cache_bytes(room) > memory.free_bytes():
                 return None
             tokens = self._own_tokens(draft.tokens)
             cache = self._kept.resume(draft.caller, tokens, room)

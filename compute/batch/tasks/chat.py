@@ -173,7 +173,9 @@ class ChatTask(RowTask):
         if "schema" in arguments or "tools" in arguments:
             decoding = decoding * _GRAMMAR_PERCENT // 100
         tokens = 1 + len(row) // BYTES_PER_TOKEN + decoding
-        return tokens * base.parameters if base else super().estimate_work(row)
+        if base is None:
+            return super().estimate_work(row)
+        return tokens * (base.parameters - self.model.idle_parameters)
 
     def estimate_result_bytes(self, row: bytes) -> int:
         arguments = json.loads(row)
@@ -307,12 +309,14 @@ class ChatTask(RowTask):
 def estimate_gguf_work(sizes: Architecture, weights_bytes: int, prompt: int, answer: int) -> int:
     """Estimate a chat of so many tokens on a slow core, in the unit of `RowTask.estimate_work`.
 
-    A prompt multiplies in blocks, at twice the usual speed. Each token of an answer waits for all
-    weights and for its cache. Every token attends to all before it.
+    A prompt multiplies in blocks, at twice the usual speed. Each token of an answer waits for its
+    active weights and for its cache. Every token attends to all before it.
     """
     attention = sizes.layers * sizes.heads * sizes.head_width * (prompt + answer) ** 2
-    fetched = answer * (weights_bytes + sizes.token_bytes * (prompt + answer // 2))
-    work = prompt * sizes.parameters // 2 + attention + fetched * _BYTE_PERCENT // 100
+    active = sizes.parameters - sizes.idle_parameters
+    active_bytes = weights_bytes * active // sizes.parameters
+    fetched = answer * (active_bytes + sizes.token_bytes * (prompt + answer // 2))
+    work = prompt * active // 2 + attention + fetched * _BYTE_PERCENT // 100
     return min(work, _WORK_MAX)
 
 

@@ -33,6 +33,9 @@ _NORMAL_TAIL: Final = (
 )
 """A fitted P: the normal distribution's tail is exp(-x²/2) · t · P(t), with t = 1 / (1 + x/4)."""
 _NORMAL_PEAK: Final = 0.3989422804014327
+_GELU_LINEAR: Final = 4 * _NORMAL_PEAK
+_GELU_CUBIC: Final = 0.044715 * _GELU_LINEAR
+_ATANH_SERIES: Final = (2 / 15, 2 / 13, 2 / 11, *_LOG_SERIES)
 
 
 def fma(a: Values, b: Values, c: Values) -> Values:
@@ -132,6 +135,27 @@ def swiglu(gate: Values, up: Values) -> Values:
 def swiglu_gradient(gate: Values, up: Values, g: Values) -> tuple[Values, Values]:
     share = sigmoid(gate)
     return g * up * (share * fma(gate, 1.0 - share, 1.0)), g * (gate * share)
+
+
+def geglu(gate: Values, up: Values) -> Values:
+    """With the approximation of GELU by tanh, which Gemma was trained with."""
+    return gate * sigmoid(gate * fma(gate * gate, _GELU_CUBIC, _GELU_LINEAR)) * up
+
+
+def glu(gate: Values, up: Values) -> Values:
+    return sigmoid(gate) * up
+
+
+def soft_cap(x: Values, limit: Values) -> Values:
+    """limit × tanh(x / limit)."""
+    return fma(sigmoid((x + x) / limit), 2.0, -1.0) * limit
+
+
+def softplus(x: Values) -> Values:
+    """log(1 + exp(x))."""
+    small = exp(-abs(x))
+    z = small / (small + 2.0)
+    return fma(z, polynomial(_ATANH_SERIES, z * z), relu(x))
 
 
 def rotate(a: Values, b: Values, cos: Values, sin: Values) -> tuple[Values, Values]:

@@ -106,7 +106,7 @@ def swiglu_gradient(x: Float32s, g: Float32s) -> Float32s:
 
 @_kernel
 def softmax(x: Float32s) -> tuple[Float32s, Float32s]:
-    probabilities, totals = _softmax(x, 1.0, True)
+    probabilities, totals = scaled_softmax(x, 1.0, True)
     return probabilities, totals[:, 0]
 
 
@@ -136,7 +136,7 @@ def attention(
     """The values are summed as in a product, but a hidden one is no term: 0 × ∞ would be NaN."""
     result = np.zeros(q.shape, np.float32)
     for own, seen, is_visible in _query_blocks(q, k, lengths, head_width, is_causal):
-        weights, _ = _softmax(matmul(q[own], k[seen].T), _scale(head_width), is_visible)
+        weights, _ = scaled_softmax(matmul(q[own], k[seen].T), _scale(head_width), is_visible)
         values = v[seen]
         for block in _blocks(len(values), SUM_BLOCK):
             chain = np.zeros_like(result[own])
@@ -160,7 +160,7 @@ def attention_gradient(
     dq, dk, dv = (np.zeros(x.shape, np.float32) for x in (q, k, v))
     scale = _scale(head_width)
     for own, seen, is_visible in _query_blocks(q, k, lengths, head_width, is_causal):
-        weights, _ = _softmax(matmul(q[own], k[seen].T), scale, is_visible)
+        weights, _ = scaled_softmax(matmul(q[own], k[seen].T), scale, is_visible)
         d_weights = matmul(g[own], v[seen].T)
         d_scores = (d_weights - row_sums(d_weights * weights)) * weights * scale
         add_product(dq[own], d_scores, k[seen])
@@ -207,7 +207,7 @@ def _scale(head_width: int) -> float:
     return float(1 / np.sqrt(head_width))
 
 
-def _softmax(x: Float32s, scale: float, is_visible: Values) -> tuple[Float32s, Float32s]:
+def scaled_softmax(x: Float32s, scale: float, is_visible: Values) -> tuple[Float32s, Float32s]:
     top = np.where(is_visible, x, -np.inf).max(axis=1, keepdims=True)
     powers: Float32s = np.where(is_visible, formulas.exp((x - top) * scale), 0)
     totals = row_sums(powers)

@@ -5,8 +5,8 @@ up. So a network runs once on a `Recorder` in place of a tape, which gives a `Pr
 operations that serves any number of rows. It has the bits of the tape.
 
 Read in this order: `table` (what compiled code gets), `recording`, `program`, `team` (how threads
-share it), and the tasks in `rows`, `products` and `attention`. `tuning` finds the layout of
-quantized weights that suits this machine.
+share it), and the tasks in `rows`, `products`, `attention`, `experts` and `recurrence`. `tuning`
+finds the layout of quantized weights that suits this machine.
 """
 
 from typing import Final

@@ -14,7 +14,8 @@ from compute.exact.quantize import Float32s
 from compute.exact.quantized.activations import INPUT_BYTES_MAX
 from compute.exact.steps import STEP_ROWS
 from compute.exact.steps.attention import SPAN_ROWS
-from compute.exact.steps.table import SPAN, STEP
+from compute.exact.steps.experts import ExpertRoom
+from compute.exact.steps.table import SPAN, SPAN_BANDS, STEP
 from compute.exact.steps.team import Operations, choose_threads, run_step
 from p2p_aios.errors import invariant
 
@@ -29,7 +30,7 @@ class Program:
 
     operations: npt.NDArray[Any]
     caching: int
-    """After so many operations, the caches have all their keys and values."""
+    """After so many operations, the caches have all their keys, values and states."""
     inputs: Sequence[slice]
     result: slice
     width: int
@@ -38,6 +39,7 @@ class Program:
     """Multiplications with weights, for one row."""
     constants: Sequence[object]
     """It keeps the arrays and tasks alive whose addresses the operations have."""
+    experts: ExpertRoom | None = None
 
     def run(
         self, inputs: Sequence[Float32s], pieces: Sequence[CachedPiece] = (), unwanted: int = 0
@@ -49,7 +51,8 @@ class Program:
         """
         count = len(inputs[0])
         are_covered = sum(piece.length for piece in pieces) == count
-        invariant(are_covered or 0 not in self.operations["band_rows"], "each row has a cache")
+        attends = SPAN_BANDS in self.operations["band_rows"]
+        invariant(are_covered or not attends, "each row has a cache")
         invariant(count <= STEP_ROWS or 1 not in self.operations["sees_all"], "a text is not cut")
         result = np.empty((count, self.result.stop - self.result.start), np.float32)
         room = aligned((min(count, STEP_ROWS), _spread_width(self.width)))
@@ -88,6 +91,8 @@ class Program:
         steps = np.empty(threads, STEP)
         steps["rows"], steps["width"] = states.shape
         steps["span_count"], steps["score_width"] = len(spans), score_width
+        if self.experts:
+            shared |= self.experts.allocate(steps, _spread_width(self.experts.width))
         for name, array in shared.items():
             steps[name] = array.ctypes.data
         for name, array in own.items():
@@ -98,12 +103,15 @@ class Program:
 def _cut_spans(pieces: Sequence[CachedPiece], rows: slice) -> Iterator[tuple[int, ...]]:
     """The fields of each `SPAN` within these rows."""
     start = 0
-    for heads, place, length in pieces:
+    for heads, place, length, states, checkpoint in pieces:
         invariant(place + length <= heads.room, "the cache has room")
         end, address = min(start + length, rows.stop), heads.array.ctypes.data
-        for row in range(max(start, rows.start), end, SPAN_ROWS):
-            count = min(SPAN_ROWS, end - row)
-            yield row - rows.start, count, place + row - start, place + length, address, heads.room
+        first, recurrent = max(start, rows.start), 0 if states is None else states.ctypes.data
+        saved = (checkpoint.states.ctypes.data, checkpoint.place) if checkpoint else (0, 0)
+        for row in range(first, end, SPAN_ROWS):
+            span = row - rows.start, min(SPAN_ROWS, end - row), place + row - start, place + length
+            run_rows = end - first if row == first else 0
+            yield *span, address, heads.room, run_rows, recurrent, *saved
         start += length
 
 

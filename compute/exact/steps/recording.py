@@ -1,5 +1,6 @@
 """Turns the operations that a network calls into a `Program`."""
 
+import math
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,23 +10,33 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact.float32 import compiled
-from compute.exact.float32.cached import CacheLayout
+from compute.exact.float32.cached import Attention, CacheLayout
 from compute.exact.float32.compiled.tiles import PANEL_WIDTH
+from compute.exact.float32.decoding import DeltaRule, Expert, Gate
 from compute.exact.float32.kernels import Packed
 from compute.exact.float32.tape import FrozenMatrix, Node
-from compute.exact.quantize import Float32s
+from compute.exact.quantize import Float32s, Int64s
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.quantized.tiles import TILE_ROWS
-from compute.exact.steps import STEP_ROWS, attention, products, rows
+from compute.exact.steps import STEP_ROWS, attention, experts, products, recurrence, rows
+from compute.exact.steps.experts import ExpertRoom
 from compute.exact.steps.program import LINE_COLUMNS, Program
-from compute.exact.steps.table import OPERATION, Task
-from p2p_aios.errors import invariant
+from compute.exact.steps.table import GROUP_BANDS, OPERATION, SPAN_BANDS, Task
+from p2p_aios.errors import invariant, require
 
 _BAND_ROWS: Final = 4
 """Of the operations that treat each row by itself."""
 _PART_BYTES: Final = 128 << 10
 """So much of a quantized matrix stays in the second cache, beside the inputs."""
 _PARTS_UNIT: Final = 4
+
+
+@dataclass(slots=True, eq=False, kw_only=True)
+class _View(Node):
+    """Some columns of another node."""
+
+    whole: Node
+    first: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,13 +48,26 @@ class _Columns:
     @classmethod
     def of(cls, node: Node, columns: slice = slice(None)) -> "_Columns":
         first, end, _ = columns.indices(node.value.shape[1])
+        if isinstance(node, _View):
+            return cls(node.whole, node.first + first, end - first)
         return cls(node, first, end - first)
 
 
-class Recorder:
-    """The `Operations`, on nodes without rows. It checks the shapes, because tasks trust them."""
+@dataclass(frozen=True, slots=True)
+class _Delegated:
+    """One operation of each expert."""
 
-    def __init__(self) -> None:
+    operations: npt.NDArray[Any]
+    programs: Sequence[Program]
+    """They own what its addresses point to."""
+
+
+class Recorder:
+    """`DecoderOperations` on nodes without rows. It checks the shapes, because tasks trust them."""
+
+    def __init__(self, layout: CacheLayout | None = None) -> None:
+        """layout: of the caches, if it attends."""
+        self._layout, self._experts = layout, list[ExpertRoom]()
         self._inputs: list[Node] = []
         self._operations: list[dict[str, Any]] = []
         """The fields of each `OPERATION`, with objects in place of addresses and columns."""
@@ -70,10 +94,15 @@ class Recorder:
                     invariant(value.flags.c_contiguous, "an address says where all values are")
                     constants.append(value)
                     record[name] = value.ctypes.data
+                elif isinstance(value, _Delegated):
+                    constants.append(value)
+                    record[name] = value.operations.ctypes.data
                 elif value is not None:
                     record[name] = value
         ends = [slice(starts[own], starts[own] + _width(own)) for own in (*self._inputs, result)]
-        return Program(table, self._caching, ends[:-1], ends[-1], width, self._row_work, constants)
+        room = ExpertRoom(*map(max, zip(*self._experts, strict=True))) if self._experts else None
+        work = self._row_work
+        return Program(table, self._caching, ends[:-1], ends[-1], width, work, constants, room)
 
     def linear(self, x: Node, weight: Node) -> Node:
         return self.frozen_linear(x, [compiled.pack(weight.value.T)], None)
@@ -125,29 +154,119 @@ class Recorder:
         self._record(rows.swiglu, _Columns.of(y), _Columns.of(x))
         return y
 
-    def attend(self, layout: CacheLayout, turns: Node | None, x: Node, layer: int) -> Node:
-        """Rotate queries and keys, extend the caches, and attend to them.
+    def columns(self, x: Node, columns: slice) -> Node:
+        place = _Columns.of(x, columns)
+        return _View(_empty(place.width).value, whole=place.node, first=place.first)
 
-        turns: the cosines and then the sines of the angles. None for an encoder, which rotates
-        nothing, and whose tokens also see later ones. x: as in `Tape.attention`.
-        """
-        key_width = layout.key_heads * layout.head_width
-        invariant(_width(x) % key_width == 0 and layer < layout.layers, "the cache fits")
-        y = _empty(_width(x) - 2 * key_width)
+    def pick(self, x: Node, columns: Int64s) -> Node:
+        invariant(0 <= columns.min() <= columns.max() < _width(x), "x has these columns")
+        y = _empty(len(columns))
+        self._record(rows.pick, _Columns.of(y), _Columns.of(x), weights=columns.astype(np.int64))
+        return y
+
+    def scale(self, x: Node, factor: float) -> Node:
+        y = _empty(_width(x))
+        self._record(rows.scale, _Columns.of(y), _Columns.of(x), scale=factor)
+        return y
+
+    def soft_cap(self, x: Node, limit: float) -> Node:
+        y = _empty(_width(x))
+        self._record(rows.cap, _Columns.of(y), _Columns.of(x), limit=limit)
+        return y
+
+    def gate(self, formula: Gate, gate: Node, up: Node) -> Node:
+        invariant(_width(gate) == _width(up), "each value has its gate")
+        y = _empty(_width(gate))
+        self._record(rows.gating(formula), _Columns.of(y), _Columns.of(gate), other=_Columns.of(up))
+        return y
+
+    def attend(self, x: Node, turns: Node | None, how: Attention) -> Node:
+        layout = require(self._layout, "a network that attends has a cache")
+        key_heads, head_width = layout.layers[how.layer]
+        key_width, turn_width = key_heads * head_width, _width(turns) if turns else 0
+        invariant(_width(x) % key_width == 0 and turn_width <= head_width, "the cache fits")
+        y = _empty(_width(x) - 2 * key_width if how.has_keys else _width(x))
         for make_task in (attention.remembering, attention.attending):
             self._record(
                 make_task(layout.type_name),
                 _Columns.of(y),
                 _Columns.of(x),
-                band_rows=0,
-                parts=layout.key_heads,
+                band_rows=SPAN_BANDS,
+                parts=key_heads,
                 other=_Columns.of(turns) if turns else None,
-                sees_all=turns is None,
-                head_width=layout.head_width,
-                layer=layer,
+                sees_all=not how.is_causal,
+                head_width=head_width,
+                turn_width=turn_width,
+                held=layout.starts[how.layer],
+                window=how.window,
+                scale=1 / math.sqrt(head_width) if how.scale is None else how.scale,
+                limit=how.limit,
             )
-        self._caching = len(self._operations) - 1
+        if how.has_keys:
+            self._caching = len(self._operations) - 1
         return y
+
+    def mix_experts(
+        self, x: Node, logits: Node, parts: Sequence[Expert], scales: Float32s, used: int
+    ) -> Node:
+        invariant(used <= _width(logits) == len(parts) == len(scales), "each expert has a logit")
+        programs = [self._record_expert(expert, _width(x)) for expert in parts]
+        first, operations = programs[0], np.stack([own.operations for own in programs], axis=1)
+        is_alike = all((own.width, own.result) == (first.width, first.result) for own in programs)
+        invariant(is_alike and np.ptp(operations["parts"], axis=1).max() == 0, "experts are alike")
+        widest = int(operations["x_width"].max())
+        self._experts.append(ExpertRoom(len(parts), used, first.width, widest))
+        self._row_work += used * first.row_work
+        y, choices = _empty(first.result.stop - first.result.start), _empty(3 * used)
+        chosen = _Columns.of(choices)
+        self._record(experts.choose, chosen, _Columns.of(logits), weights=scales)
+        self._record(experts.group, chosen, _Columns.of(logits), STEP_ROWS)
+        self._record(experts.deal, chosen, _Columns.of(x), held=first.inputs[0].start)
+        for same in operations:
+            table, count = _Delegated(same, programs), same["parts"][0]
+            self._record(experts.delegate, chosen, chosen, GROUP_BANDS, count, weights=table)
+        self._record(experts.combine, _Columns.of(y), chosen, held=first.result.start)
+        return y
+
+    def convolve(self, x: Node, taps: Float32s, held: int) -> Node:
+        self._check_state(held + taps.size)
+        invariant(taps.shape[1] == _width(x), "each column has its taps")
+        y, parts = _empty(_width(x)), -(-_width(x) // recurrence.PART_COLUMNS)
+        fields = {"weights": taps, "window": len(taps), "held": held}
+        self._record(
+            recurrence.convolve, _Columns.of(y), _Columns.of(x), SPAN_BANDS, parts, **fields
+        )
+        self._caching = len(self._operations)
+        return y
+
+    def recur(self, x: Node, gates: Node, rule: DeltaRule, held: int) -> Node:
+        self._check_state(held + rule.state_size)
+        y = _empty(rule.heads * rule.value_width)
+        keys = 2 * (rule.key_heads.max() + 1) * rule.key_width
+        invariant((_width(x), _width(gates)) == (keys + _width(y), 2 * rule.heads), "the heads fit")
+        self._record(
+            recurrence.recur,
+            _Columns.of(y),
+            _Columns.of(x),
+            band_rows=SPAN_BANDS,
+            parts=rule.heads,
+            other=_Columns.of(gates),
+            weights=rule.rates,
+            bias=rule.biases,
+            factors=rule.key_heads,
+            head_width=rule.key_width,
+            held=held,
+        )
+        self._caching = len(self._operations)
+        return y
+
+    def _check_state(self, end: int) -> None:
+        invariant(self._layout is not None and end <= self._layout.state_size, "the state fits")
+
+    def _record_expert(self, expert: Expert, width: int) -> Program:
+        recorder = Recorder()
+        recorder._zeros = self._zeros
+        return recorder.finish(expert(recorder, recorder.input(width)))
 
     def _norm(
         self, y: _Columns, x: _Columns, gain: Float32s, bias: Float32s | None, epsilon: float

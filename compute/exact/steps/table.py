@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias, cast
 
 import numba
 import numpy as np
+from llvmlite import ir
 from numba import types
 from numba.core import cgutils
 from numba.extending import intrinsic
@@ -20,13 +21,17 @@ from numba.np.arrayobj import populate_array
 from compute.exact import quantized
 from compute.exact.compiling import compiled
 from compute.exact.float32 import cached
-from compute.exact.float32.compiled.decorators import Matrix, hash_sources, subroutine
-from compute.exact.float32.compiled.instructions import INT64, Code
+from compute.exact.float32.compiled.decorators import Matrix, hash_sources, subroutine, written
+from compute.exact.float32.compiled.instructions import INT64, Code, Value
 
+SPAN_BANDS: Final = 0
+"""In place of a number of rows: each span is a band."""
+GROUP_BANDS: Final = -1
+"""Each group of rows that go to one expert is a band."""
 OPERATION: Final = np.dtype(
     [
         ("task", "i8"),  # The address of its code.
-        ("band_rows", "i8"),  # 0: each span is a band.
+        ("band_rows", "i8"),  # Or SPAN_BANDS, or GROUP_BANDS.
         ("parts", "i8"),
         ("y", "i8"),  # The first column of the result.
         ("y_width", "i8"),
@@ -38,9 +43,13 @@ OPERATION: Final = np.dtype(
         ("bias", "i8"),
         ("ahead_bytes", "i8"),  # As in a `Layout`.
         ("head_width", "i8"),
-        ("layer", "i8"),
+        ("turn_width", "i8"),  # The first values of a head, which are rotated.
+        ("held", "i8"),  # Where its layer begins: in a cache for one token, or in the states.
+        ("window", "i8"),  # As in `Attention`, or the tokens of a convolution.
         ("sees_all", "i8"),  # Whether attention is that of an encoder.
         ("epsilon", "f8"),
+        ("scale", "f8"),
+        ("limit", "f8"),  # Of a `soft_cap`.
     ]
 )
 SPAN: Final = np.dtype(
@@ -51,6 +60,10 @@ SPAN: Final = np.dtype(
         ("end", "i8"),  # The place after the sequence's last token.
         ("cache", "i8"),  # The address of `CachedHeads.array`.
         ("room", "i8"),
+        ("run_rows", "i8"),  # All rows of the sequence in this step, if it is the first span.
+        ("states", "i8"),  # The address of `CachedPiece.states`.
+        ("checkpoint", "i8"),  # The address of a `Checkpoint`'s states, and its place.
+        ("checkpoint_place", "i8"),
     ]
 )
 """Rows that follow each other in one sequence."""
@@ -66,6 +79,14 @@ STEP: Final = np.dtype(
         ("score_width", "i8"),  # Of `zeros`, and of a row of `scores`.
         ("scores", "i8"),  # Each thread has its own of these two.
         ("panels", "i8"),
+        ("groups", "i8"),  # The address of a STEP for each group. `experts` explains these.
+        ("group_count", "i8"),
+        ("slots", "i8"),
+        ("slot_width", "i8"),
+        ("slot_rounded", "i8"),
+        ("slot_rounded_bytes", "i8"),  # Of one slot.
+        ("tallies", "i8"),  # Room for a number for each expert.
+        ("expert", "i8"),  # Of a group.
     ]
 )
 """The addresses and sizes of what one run of a program works on."""
@@ -101,7 +122,7 @@ def hash_step_sources() -> bytes:
     return hash_sources(Path(cached.__file__), *paths)
 
 
-def viewer(element: Any) -> Any:
+def viewer(element: Any, is_written: bool = False) -> Any:
     """Make `view(address, shape)` for compiled code: a contiguous array of this Numba type."""
 
     def generate(context: Any, code: Code, signature: Any, values: Any) -> Any:
@@ -115,12 +136,14 @@ def viewer(element: Any) -> Any:
         return array._getvalue()
 
     def view(_: Any, address: Any, shape: Any) -> Any:
-        return types.Array(element, len(shape), "A", readonly=True)(address, shape), generate
+        kind = types.Array(element, len(shape), "A", readonly=not is_written)
+        return kind(address, shape), generate
 
     return intrinsic(view)
 
 
 view_floats: Final = viewer(types.float32)
+view_integers: Final = viewer(types.int64, is_written=True)
 view_spans: Final = viewer(numba.from_dtype(SPAN))
 VIEWERS: Final = {"F32": view_floats, "BF16": viewer(types.uint16), "F16": viewer(types.int16)}
 
@@ -129,8 +152,15 @@ VIEWERS: Final = {"F32": view_floats, "BF16": viewer(types.uint16), "F16": viewe
 def operands(op: Operation, step: Step, band: int) -> tuple[Matrix, Matrix, Matrix]:
     """Find y, x and the other input in the rows of a band. The last reaches to the rows' end."""
     first, count = band * op.band_rows, op.band_rows
-    if count == 0:
+    if count == SPAN_BANDS:
         span = view_spans(step.spans, (step.span_count,))[band]
         first, count = span.row, span.rows
     rows = view_floats(step.states, (step.rows, step.width))[first : first + count]
     return rows[:, op.y : op.y + op.y_width], rows[:, op.x : op.x + op.x_width], rows[:, op.other :]
+
+
+@written()
+def call_task(code: Code, address: Value, *arguments: Value) -> None:
+    """Call the `TaskFunction` at this address."""
+    kind = ir.FunctionType(cgutils.voidptr_t, [argument.type for argument in arguments])
+    code.call(code.inttoptr(address, kind.as_pointer()), arguments)

@@ -29,7 +29,14 @@ from compute.exact.float32.compiled.instructions import (
 )
 from compute.exact.float32.compiled.threads import together
 from compute.exact.float32.kernels import CACHE_LINE_BYTES
-from compute.exact.steps.table import OPERATION, STEP, hash_step_sources
+from compute.exact.steps.table import (
+    GROUP_BANDS,
+    OPERATION,
+    SPAN_BANDS,
+    STEP,
+    call_task,
+    hash_step_sources,
+)
 
 Operations: TypeAlias = Annotated[Any, numba.from_dtype(OPERATION)[::1]]
 Steps: TypeAlias = Annotated[Any, numba.from_dtype(STEP)[::1]]
@@ -97,7 +104,12 @@ def _take_tasks(operations: Operations, steps: Steps, counters: Counters, thread
     step, before_ns = steps[thread], _time_without_core()
     for number in range(len(operations)):
         op, own = operations[number], counters[number]
-        bands = -(-step.rows // op.band_rows) if op.band_rows else step.span_count
+        if op.band_rows == SPAN_BANDS:
+            bands = step.span_count
+        elif op.band_rows == GROUP_BANDS:
+            bands = step.group_count
+        else:
+            bands = -(-step.rows // op.band_rows)
         count = bands * op.parts
         if count == 1 and thread > 0:
             # Lone tasks follow each other, so their rows should stay in the first thread's cache.
@@ -113,7 +125,7 @@ def _take_tasks(operations: Operations, steps: Steps, counters: Counters, thread
             first = _add(own, _TAKEN, size)
             end = min(first + size, count)
             for task in range(first, end):  # Neighbouring tasks read the same weights.
-                _call_task(op.task, op, step, task % bands, task // bands)
+                call_task(op.task, op, step, task % bands, task // bands)
                 done += 1
         if done:
             _add(own, _DONE, done)
@@ -138,12 +150,6 @@ def _add(code: Code, counters: Array, index: Value, amount: Value) -> Value:
 @written(types.int64)
 def _read(code: Code, counters: Array, index: Value) -> Value:
     return code.load_atomic(counters.at(index), "acquire", 8)
-
-
-@written()
-def _call_task(code: Code, address: Value, *arguments: Value) -> None:
-    kind = ir.FunctionType(cgutils.voidptr_t, [argument.type for argument in arguments])
-    code.call(code.inttoptr(address, kind.as_pointer()), arguments)
 
 
 @written()

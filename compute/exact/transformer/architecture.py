@@ -1,12 +1,22 @@
 """The sizes of a transformer, their limits, and its tensors."""
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from math import prod
-from typing import Final
+from typing import TYPE_CHECKING, Final, Literal, TypeVar
 
-from compute.exact.transformer import GGUF_VERSION
+from compute.exact.transformer import (
+    EXTENDED_GGUF_VERSION,
+    EXTENDED_VERSION,
+    GGUF_VERSION,
+    GGUF_VERSIONS,
+)
 from p2p_aios.errors import Invalid
+
+if TYPE_CHECKING:
+    from compute.exact.architectures.design import Design
+    from compute.exact.transformer.plan import Plan
 
 TERMS_MAX: Final = 1 << 13
 """Largest width and context. In version 1, so many products have an exact sum."""
@@ -23,27 +33,56 @@ WEIGHT_MAX: Final = float(1 << 16)
 BOUND_MIN: Final = 1 / (1 << 60)
 """The smallest divisor, and the smallest bound of a rounded row. It is far from subnormal."""
 ENCODER_VARIANTS: Final = ("roberta", "xlm-roberta", "mpnet")
-DECODER_VARIANTS: Final = ("qwen2", "qwen3")
-VARIANTS: Final = (*ENCODER_VARIANTS, *DECODER_VARIANTS)
-"""The types of models that calculate a little otherwise than BERT or Llama."""
+"""The types of encoders that calculate a little otherwise than BERT."""
 ROPE_DIVISORS: Final = "model.rope_divisors.weight"
 RELATIVE_BIAS: Final = "encoder.relative_attention_bias.weight"
 RELATIVE_BUCKETS: Final = 32
 RELATIVE_CONTEXT_MAX: Final = 1 << 11
 """With a relative bias, all scores of a head are in memory at once."""
+_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
 class Rope:
-    """Rotary positions. The four numbers after `theta` stretch them as Llama 3.1 does."""
+    """Rotary positions. The four numbers after `theta` stretch them by `scaling`."""
 
     theta: float
     factor: float = 1.0
     low_frequency: float = 1.0
+    """A pair that turns less often in the original context is slowed by the whole factor."""
     high_frequency: float = 4.0
     original_context: int = TERMS_MAX
     has_divisors: bool = False
     """Whether the tensor `ROPE_DIVISORS` slows each pair of a head. That is how GGUF stretches."""
+    scaling: Literal["llama3", "linear", "yarn"] = "llama3"
+    divisors: tuple[float, ...] = ()
+    """As that tensor, if the settings have them."""
+    magnitude: float = 1.0
+    """Of the cosines and sines."""
+    width: int = 0
+    """Only so many first values of a head are rotated. 0: all."""
+
+    @property
+    def is_extended(self) -> bool:
+        """Whether versions 2 and 3 of the pass lack its speeds."""
+        return self.scaling != "llama3" or bool(self.divisors) or self.magnitude != 1
+
+    def check(self, head_width: int) -> None:
+        """Raises Invalid(`pretrained_unsupported`)."""
+        check_range("rope_theta", self.theta, 1, 1e12)
+        check_range("factor of positions", self.factor, 1, 1e6)
+        check_range("low_freq_factor", self.low_frequency, 1e-3, 1e6)
+        check_range("high_freq_factor", self.high_frequency, 1e-3, 1e6)
+        check_range("original context", self.original_context, 1, 1e9)
+        width = self.width or head_width
+        if (
+            width % 2
+            or width > head_width
+            or self.low_frequency >= self.high_frequency
+            or (self.divisors and (2 * len(self.divisors) != width or min(self.divisors) < 0.5))
+            or (self.scaling == "yarn" and self.theta < 2)
+        ):
+            raise unsupported("its rotary positions are not valid")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,38 +109,48 @@ class Architecture:
     has_own_output: bool = False
     """Whether a decoder's logits have a matrix of their own, and not that of the embedding."""
     variant: str = ""
-    """One of `VARIANTS`. Empty for BERT, DistilBERT and Llama."""
+    """One of `ENCODER_VARIANTS`, or the name of a decoder's `Design`. Empty for BERT, DistilBERT
+    and Llama."""
     padding: int | None = None
     """Of `ENCODER_VARIANTS`: the token of padding, which is also its position. The positions of
     the other tokens follow."""
     is_gguf: bool = False
-    """Whether it is a decoder of version 3, whose matrices may be quantized."""
+    """Whether it is a decoder from a GGUF file, whose matrices may be quantized."""
+    details: Hashable = None
+    """The settings that only the file of its architecture knows."""
+    has_later_types: bool = False
+    """Whether it has a type of weights that version 3 lacks."""
 
     def __post_init__(self) -> None:
         for name, value, lowest, highest in self._ranges():
-            if not lowest <= value <= highest:
-                raise unsupported(f"its {name} is {value}, but must be {lowest:g} to {highest:g}")
+            check_range(name, value, lowest, highest)
         if self.heads % self.key_heads:
             raise unsupported(f"its {self.heads} heads cannot share {self.key_heads} heads of keys")
         if self.rope is None:
             if (self.key_heads, self.heads * self.head_width) != (self.heads, self.width):
                 raise unsupported(f"its {self.heads} heads do not divide its width of {self.width}")
-        elif self.head_width % 2 or self.rope.low_frequency >= self.rope.high_frequency:
-            raise unsupported("its rotary positions are not valid")
+        else:
+            self.rope.check(self.head_width)
 
     @property
     def is_decoder(self) -> bool:
         return self.rope is not None
 
     @property
-    def has_head_bias(self) -> bool:
-        """Whether queries, keys and values have a bias."""
-        return not self.is_decoder or self.variant == "qwen2"
+    def design(self) -> "Design":
+        """Of a decoder."""
+        from compute.exact.architectures import DESIGNS  # Their files import this one.
+
+        return DESIGNS[self.variant or "llama"]
 
     @property
-    def has_head_norms(self) -> bool:
-        """Whether each head of queries and keys gets an RMS norm."""
-        return self.variant == "qwen3"
+    def plan(self) -> "Plan":
+        """Of a decoder. Raises Invalid(`pretrained_unsupported`)."""
+        return _make_plan(self)
+
+    def details_as(self, kind: type[_T]) -> _T:
+        assert isinstance(self.details, kind)
+        return self.details
 
     @property
     def has_relative_bias(self) -> bool:
@@ -116,31 +165,51 @@ class Architecture:
     @property
     def oldest_arithmetic(self) -> int:
         """The first version of the exact pass that runs it."""
-        return GGUF_VERSION if self.is_gguf else oldest_arithmetic_of(self.variant)
+        is_extended = self.is_decoder and (self.plan.is_extended or self.has_later_types)
+        if self.is_gguf:
+            return EXTENDED_GGUF_VERSION if is_extended else GGUF_VERSION
+        return EXTENDED_VERSION if is_extended else oldest_arithmetic_of(self.variant)
 
     @property
     def token_bytes(self) -> int:
         """What a token takes in a decoder's cache, since version 2."""
-        value_bytes = 2 if self.is_gguf else 4
-        return 2 * value_bytes * self.layers * self.key_heads * self.head_width
+        return self.plan.cache_layout.token_bytes
 
     @property
     def parameters(self) -> int:
+        if self.is_decoder:
+            return self.plan.parameters
         return sum(map(prod, self.shapes().values()))
 
+    @property
+    def idle_parameters(self) -> int:
+        """Those that one token does not need. Prices count only the others."""
+        return self.plan.idle_parameters if self.is_decoder else 0
+
+    @property
+    def is_trainable(self) -> bool:
+        """Whether a fine-tuning can follow its operations, if it comes from safetensors."""
+        return not self.is_decoder or (self.design.is_trainable and not self.plan.is_extended)
+
+    @property
+    def needs_naming(self) -> bool:
+        """As in `Design`."""
+        return self.is_decoder and self.design.needs_naming
+
     def shapes(self) -> dict[str, tuple[int, ...]]:
-        """The tensors, by their names in the `BertModel` or `LlamaForCausalLM` of transformers."""
-        return self._llama_shapes() if self.is_decoder else self._bert_shapes()
+        """The tensors, by their names in `BertModel` of transformers, or in a decoder's plan."""
+        return dict(self.plan.shapes) if self.is_decoder else self._bert_shapes()
 
     def check_version(self, arithmetic: int) -> None:
         """Raises Invalid(`pretrained_unsupported`) if that version of the exact pass lacks it."""
-        if self.is_gguf != (arithmetic == GGUF_VERSION):
+        if self.is_gguf != (arithmetic in GGUF_VERSIONS):
             files = "GGUF files" if self.is_gguf else "safetensors files"
             raise unsupported(f"{files} do not run in version {arithmetic} of the exact pass")
         if arithmetic < self.oldest_arithmetic:
+            cause = f"its architecture is {self.variant}, which" if self.variant else "it"
             raise unsupported(
-                f"its architecture is {self.variant}, which needs version "
-                f"{self.oldest_arithmetic} of the exact pass, not {arithmetic}"
+                f"{cause} needs version {self.oldest_arithmetic} of the exact pass, "
+                f"not {arithmetic}"
             )
 
     def check_tokens(self, tokens: Sequence[int], before: int = 0) -> None:
@@ -173,14 +242,6 @@ class Architecture:
             ranges.append(("pad_token_id", self.padding, 0, self.vocabulary - 1))
         if self.has_relative_bias:
             ranges.append(("context", self.context, 2, RELATIVE_CONTEXT_MAX))
-        if (rope := self.rope) is not None:
-            ranges += [
-                ("rope_theta", rope.theta, 1, 1e12),
-                ("factor of positions", rope.factor, 1, 1e6),
-                ("low_freq_factor", rope.low_frequency, 1e-3, 1e6),
-                ("high_freq_factor", rope.high_frequency, 1e-3, 1e6),
-                ("original context", rope.original_context, 1, 1e9),
-            ]
         return ranges
 
     def _bert_shapes(self) -> dict[str, tuple[int, ...]]:
@@ -201,36 +262,26 @@ class Architecture:
             **({RELATIVE_BIAS: (RELATIVE_BUCKETS, self.heads)} if self.has_relative_bias else {}),
         }
 
-    def _llama_shapes(self) -> dict[str, tuple[int, ...]]:
-        width, queries = self.width, self.heads * self.head_width
-        shapes = {"model.embed_tokens": (self.vocabulary, width), "model.norm": (width,)}
-        if self.has_own_output:
-            shapes["lm_head"] = (self.vocabulary, width)
-        if self.rope and self.rope.has_divisors:
-            shapes[ROPE_DIVISORS.removesuffix(".weight")] = (self.head_width // 2,)
-        for layer in range(self.layers):
-            at = f"model.layers.{layer}."
-            shapes[f"{at}input_layernorm"] = shapes[f"{at}post_attention_layernorm"] = (width,)
-            shapes[f"{at}self_attn.q_proj"] = (queries, width)
-            for name in ("k_proj", "v_proj"):
-                shapes[f"{at}self_attn.{name}"] = (self.key_heads * self.head_width, width)
-            shapes[f"{at}self_attn.o_proj"] = (width, queries)
-            shapes[f"{at}mlp.gate_proj"] = shapes[f"{at}mlp.up_proj"] = (self.inner, width)
-            shapes[f"{at}mlp.down_proj"] = (width, self.inner)
-            if self.has_head_norms:
-                for name in ("q_norm", "k_norm"):
-                    shapes[f"{at}self_attn.{name}"] = (self.head_width,)
-        biased = ("q_proj", "k_proj", "v_proj") if self.has_head_bias else ()
-        return {
-            **{f"{name}.weight": shape for name, shape in shapes.items()},
-            **{f"{name}.bias": shapes[name][:1] for name in shapes if name.endswith(biased)},
-        }
-
 
 def oldest_arithmetic_of(model_type: str) -> int:
     """As `Architecture.oldest_arithmetic`, for a recipe whose base need not be at hand."""
-    return 2 if model_type in VARIANTS else 1
+    return 1 if model_type in ("", "bert", "distilbert", "llama") else 2
+
+
+@lru_cache(maxsize=16)
+def _make_plan(sizes: Architecture) -> "Plan":
+    return sizes.design.make_plan(sizes)
+
+
+def check_range(name: str, value: float, lowest: float, highest: float) -> None:
+    """Raises Invalid(`pretrained_unsupported`)."""
+    if not lowest <= value <= highest:
+        raise unsupported(f"its {name} is {value}, but must be {lowest:g} to {highest:g}")
 
 
 def unsupported(why: str) -> Invalid:
     return Invalid("pretrained_unsupported", f"this model is not supported: {why}")
+
+
+def malformed(why: str) -> Invalid:
+    return Invalid("pretrained_malformed", f"the model's files cannot be used: {why}")

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Self
 
 import numpy as np
 
-from compute.exact.float32.cached import CachedHeads, CachedPiece, CacheLayout
+from compute.exact.float32.cached import Attention, CachedHeads, CachedPiece, CacheLayout, KeyHeads
 from compute.exact.float32.kernels import Kernels
 from compute.exact.float32.tape import Node, Operations, Tape, constant
 from compute.exact.quantize import Float32s, Float64s, Int64s
@@ -76,7 +76,7 @@ class Bert:
         ]
         self._adapters: Adapters = {}
         self._type_names, self._has_steps = sorted(read.type_names), has_steps
-        self._layout = CacheLayout(1, architecture.heads, architecture.head_width, "F32")
+        self._layout = CacheLayout((KeyHeads(architecture.heads, architecture.head_width),), "F32")
         """All layers of a step use the same room for their keys and values."""
         self._program: Program | None = None
 
@@ -157,8 +157,8 @@ class Bert:
         if self._program is None and self._biases is None and all(map(self._has_steps, types)):
             from compute.exact.steps.recording import Recorder
 
-            recorder, sizes = Recorder(), self.architecture
-            attend = partial(recorder.attend, self._layout, None, layer=0)
+            recorder, sizes = Recorder(self._layout), self.architecture
+            attend = partial(recorder.attend, turns=None, how=Attention(0, is_causal=False))
             x = recorder.input(sizes.width)
             states = self._pass_layers(recorder, x, range(sizes.layers), self._adapters, attend)
             self._program = recorder.finish(states)

@@ -10,7 +10,9 @@ import numpy.typing as npt
 from compute.exact.float32.cached import CachedHeads, CachedPiece, CacheLayout
 from compute.exact.float32.cached import cache_room as cache_room
 from compute.exact.quantize import Float32s, Float64s, Int64s
+from compute.exact.transformer import VERSION
 from compute.exact.transformer.architecture import Architecture
+from compute.exact.transformer.checkpoints import STATES_MAX, NextPass, RecurrentStates
 from compute.exact.transformer.layers import BATCH_TOKENS, States, Tokens, batches, finite, widened
 from compute.exact.transformer.lora import LoraFactors
 from p2p_aios.errors import invariant
@@ -29,10 +31,14 @@ class KeyValueCache:
         self._layers: dict[int, list[Float32s]] = {}
         """Version 1 uses these, and later ones the heads."""
         self._heads: CachedHeads | None = None
+        self._states: RecurrentStates | None = None
+        self._next_pass = NextPass()
 
     def known(self, tokens: Tokens) -> int:
-        """How many of the first tokens it holds. The last never counts: its logits are needed."""
-        return shared_length([[*self.tokens, 0], tokens])
+        """How many of the first tokens it can go on from. The last never counts: its logits are
+        needed."""
+        length = shared_length([[*self.tokens, 0], tokens])
+        return self._states.find_start(length) if self._states else length
 
     def fork(self, length: int, room: int) -> "KeyValueCache":
         """A copy of its first tokens."""
@@ -40,8 +46,26 @@ class KeyValueCache:
         for layer, held in self._layers.items():
             other.extend(layer, [whole[:, :length] for whole in held])
         other._heads = self._heads and self._heads.copy(length, room)
+        other._states = self._states and self._states.fork(length)
         other.tokens = self.tokens[:length]
         return other
+
+    def begin_pass(self, piece: Tokens, wanted: int) -> list[int]:
+        """Give the tokens that a pass must read to add these. wanted: as in `Decoder.extend`.
+
+        If recurrent layers have to go back to a checkpoint, the tokens since then come first.
+        """
+        start = self._states.find_start(len(self.tokens)) if self._states else len(self.tokens)
+        repeated = self.tokens[start:]
+        del self.tokens[start:]
+        self._next_pass = NextPass(len(piece), wanted, bool(repeated))
+        return [*repeated, *piece]
+
+    def end_pass(self, tokens: Tokens) -> None:
+        """The pass has read what `begin_pass` gave."""
+        self.tokens += tokens
+        if self._states:
+            self._states.end()
 
     def reserve(self, layout: CacheLayout, length: int) -> CachedPiece:
         """Make room for so many tokens after `tokens`."""
@@ -52,7 +76,11 @@ class KeyValueCache:
         elif self._heads.room < end:
             self._heads = self._heads.copy(start, end + end // 2)
         invariant(self._heads.layout == layout, "a cache serves one decoder")
-        return CachedPiece(self._heads, start, length)
+        if not layout.state_size:
+            return CachedPiece(self._heads, start, length)
+        self._states = self._states or RecurrentStates()
+        states, checkpoint = self._states.begin(start, end, layout.state_size, self._next_pass)
+        return CachedPiece(self._heads, start, length, states, checkpoint)
 
     def extend(self, layer: int, parts: Sequence[States]) -> list[Float32s]:
         """Store the keys and values of version 1 that follow `tokens`. Gives all, and unused room.
@@ -77,7 +105,7 @@ Caches = Sequence[KeyValueCache]
 
 
 class DecoderNetwork(Protocol):
-    """The weights and the arithmetic: `Llama` of any version."""
+    """The weights and the arithmetic: a `PlannedNetwork`, or the `Llama` of version 1."""
 
     architecture: Architecture
 
@@ -125,11 +153,17 @@ class Decoder:
     def __init__(self, network: DecoderNetwork, guard: WeightGuard | None = None) -> None:
         self.network, self.architecture = network, network.architecture
         self.token_bytes, self._guard = network.token_bytes, guard
+        self.state_bytes = 4 * STATES_MAX * self.architecture.plan.cache_layout.state_size
+        """What a cache takes at most for recurrent layers, however short its text is."""
 
     def __getstate__(self) -> dict[str, object]:
         """A copy has weights of its own."""
         self.verify_weights()
         return self.__dict__ | {"_guard": None}
+
+    def cache_bytes(self, tokens: int) -> int:
+        """The most memory that a cache with room for so many tokens takes."""
+        return cache_room(tokens) * self.token_bytes + self.state_bytes
 
     def adapted(self, factors: LoraFactors) -> "Decoder":
         return Decoder(self.network.adapted(factors), self._guard)
@@ -144,8 +178,9 @@ class Decoder:
         self.architecture.check_tokens(tokens)
         del cache.tokens[cache.known(tokens) :]
         while new := list(tokens[len(cache.tokens) :][:BATCH_TOKENS]):
+            new = cache.begin_pass(new, 1)
             x = self._hidden([new], [cache], len(new) - 1)
-            cache.tokens += new
+            cache.end_pass(new)
         return widened(next(self._logits(x[-1:]))).ravel()
 
     def extend(
@@ -156,11 +191,12 @@ class Decoder:
         Gives the logits after the last tokens of each piece, as many as are wanted: (vocabulary,).
         If one row raises `pass_overflow`, the following ones can still be taken.
         """
+        pieces = list(map(KeyValueCache.begin_pass, caches, pieces, wanted))
         ends = zip(accumulate(map(len, pieces)), wanted, strict=True)
         rows = [row for end, count in ends for row in range(end - count, end)]
         x = self._hidden(pieces, caches, rows[0] if rows else sum(map(len, pieces)))
         for piece, cache in zip(pieces, caches, strict=True):
-            cache.tokens += piece
+            cache.end_pass(piece)
         return map(widened, chain.from_iterable(self._logits(x[rows])))
 
     def logits(self, tokens: Tokens, first: int = 0) -> Iterator[Float64s]:
@@ -184,7 +220,8 @@ class Decoder:
         self, sequences: Sequence[Tokens], layers: range, states: Sequence[States] | None = None
     ) -> list[States]:
         """As `Encoder.through`. What all sequences begin with is calculated once."""
-        invariant(not self.architecture.is_gguf, "only fine-tunings stop between layers")
+        is_plain = self.architecture.oldest_arithmetic <= VERSION
+        invariant(is_plain, "only fine-tunings stop between layers")
         shared, cache = shared_length(sequences), KeyValueCache()
 
         def run(numbers: Sequence[int], part: slice) -> list[States]:

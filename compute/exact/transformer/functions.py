@@ -57,12 +57,28 @@ def cos_sin(x: Float64s) -> tuple[Float64s, Float64s]:
     return cos, sin * x
 
 
-def rope_speeds(rope: Rope, head_width: int) -> Float64s:
-    """The angle by which each pair of a head turns from one token to the next."""
-    speeds = exp(-log(np.array([rope.theta])) * np.arange(0, head_width, 2) / head_width)
-    turns = speeds * rope.original_context / TWO_PI
-    kept = np.clip((turns - rope.low_frequency) / (rope.high_frequency - rope.low_frequency), 0, 1)
-    return speeds * (kept + (1 - kept) / rope.factor)
+def rope_speeds(rope: Rope, width: int) -> Float64s:
+    """The angle by which each pair of so many rotated values turns from one token to the next."""
+    speeds = exp(-log(np.array([rope.theta])) * np.arange(0, width, 2) / width)
+    if rope.scaling == "llama3":
+        turns = speeds * rope.original_context / TWO_PI
+        kept = (turns - rope.low_frequency) / (rope.high_frequency - rope.low_frequency)
+    else:
+        kept = _keep_by_yarn(rope, width) if rope.scaling == "yarn" else np.zeros_like(speeds)
+    kept = np.clip(kept, 0, 1)
+    speeds = speeds * (kept + (1 - kept) / rope.factor)
+    return speeds / np.array(rope.divisors) if rope.divisors else speeds
+
+
+def _keep_by_yarn(rope: Rope, width: int) -> Float64s:
+    """The share of each pair's speed that is not slowed. It falls evenly between two pairs."""
+    turns = np.array([rope.high_frequency, rope.low_frequency])
+    pairs = (
+        width * log(rope.original_context / (turns * TWO_PI)) / (2 * log(np.array([rope.theta])))
+    )
+    first, last = max(np.floor(pairs[0]), 0), min(np.ceil(pairs[1]), width - 1)
+    kept: Float64s = 1 - (np.arange(width // 2) - first) / (last - first or 0.001)
+    return kept
 
 
 def tabulate(function: Callable[[Float64s], Float64s], low: int, high: int) -> LookupTable:

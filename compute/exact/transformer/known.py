@@ -18,7 +18,7 @@ from compute.exact.float32.kernels import SUM_BLOCK, AdamStep, Kernels
 from compute.exact.float32.modes import check_modes
 from compute.exact.float32.tape import Node, Tape
 from compute.exact.quantize import Float32s
-from compute.exact.transformer import GGUF_VERSION
+from compute.exact.transformer import GGUF_VERSION, GGUF_VERSIONS, NEWEST_VERSION
 from compute.exact.transformer.architecture import Architecture, Rope
 from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder, DecoderNetwork, KeyValueCache
@@ -26,8 +26,8 @@ from compute.exact.transformer.encoder import Encoder, EncoderNetwork
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder, ImageNetwork
 from compute.exact.transformer.known_steps import DECODER_HASHES, check_gguf_types
-from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.lora import linear_maps
+from compute.exact.transformer.planned import PlannedNetwork
 from compute.exact.transformer.sampling import TokenSampling, canonical, generate
 from compute.exact.transformer.seeded import seeded_floats
 from compute.exact.transformer.vit import Vit
@@ -59,10 +59,10 @@ _log = logging.getLogger(__name__)
 
 def check_arithmetic(arithmetic: int) -> None:
     """Test this machine for one version. Raises Unavailable(`arithmetic_differs`)."""
-    invariant(1 <= arithmetic <= GGUF_VERSION, "callers refuse a version that this program lacks")
+    invariant(1 <= arithmetic <= NEWEST_VERSION, "callers refuse a version that this program lacks")
     if arithmetic == 1:
         _check_version_1()
-    elif arithmetic == GGUF_VERSION:
+    elif arithmetic in GGUF_VERSIONS:
         check_gguf_types(DECODER_HASHES[GGUF_VERSION])
     else:
         checked_kernels()
@@ -82,7 +82,9 @@ def version_1_hashes() -> dict[str, str]:
 
 def version_2_hashes(kernels: Kernels) -> dict[str, str]:
     return {
-        "texts": _text_hash(partial(Bert, kernels=kernels), partial(Llama, kernels=kernels)),
+        "texts": _text_hash(
+            partial(Bert, kernels=kernels), partial(PlannedNetwork, kernels=kernels)
+        ),
         "images": _image_hash(partial(Vit, kernels=kernels)),
         "training": _hash([*_train(ENCODER, kernels), *_train(DECODER, kernels)]),
         "extremes": _hash(_extremes(kernels)),
@@ -147,7 +149,7 @@ def _image_hash(vit: Callable[..., ImageNetwork]) -> str:
 
 def _train(sizes: Architecture, kernels: Kernels) -> Iterator[Float32s]:
     """The losses, gradients, weights and moments of one step of LoRA in the last layer."""
-    kind = Llama if sizes.is_decoder else Bert
+    kind = PlannedNetwork if sizes.is_decoder else Bert
     network, tape = kind(sizes, seeded_tensors(sizes).__getitem__, kernels), Tape(kernels)
     layers, lengths = range(1, sizes.layers), [len(text) for text in _TEXTS]
     adapters = {
@@ -159,7 +161,7 @@ def _train(sizes: Architecture, kernels: Kernels) -> Iterator[Float32s]:
     }
     trained = [b for _, b in adapters.values()]
     x = network.forward(tape, Node(network.embedded(_TEXTS)), lengths, layers, adapters)
-    if isinstance(network, Llama):
+    if isinstance(network, PlannedNetwork):
         logits = network.head(tape, x)
     else:
         head = [

@@ -22,7 +22,7 @@ from compute.exact.transformer.architecture import ROPE_DIVISORS, Architecture, 
 from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.frozen import ADAPTER_TYPES
-from compute.exact.transformer.llama import Llama
+from compute.exact.transformer.planned import PlannedNetwork
 from compute.exact.transformer.sampling import canonical
 from compute.exact.transformer.seeded import seeded_blocks, seeded_floats
 from p2p_aios.errors import Unavailable
@@ -99,11 +99,11 @@ def hash_decoders(
         if arithmetic == GGUF_VERSION:
             sizes = replace(sizes, is_gguf=True, rope=Rope(5e5, has_divisors=True))
         tensors = partial(seeded_tensor, sizes, type_name)
-        network = Llama(sizes, tensors, kernels, lambda _: has_steps, lambda _: layout)
+        network = PlannedNetwork(sizes, tensors, kernels, lambda _: has_steps, lambda _: layout)
         if not sizes.is_gguf and type_name in ADAPTER_TYPES:
             factor = tensors("model.embed_tokens.weight")[:3]
             network = network.adapted({"model.layers.0.self_attn.o_proj": (factor, factor.T)})
-        trail.update(_decode(network))
+        trail.update(decode(network))
     return trail.hexdigest()
 
 
@@ -150,7 +150,7 @@ def _test_tiles(arithmetic: int, type_name: str, tiles: TileKind | None = None) 
     return None
 
 
-def _decode(network: Llama) -> bytes:
+def decode(network: PlannedNetwork) -> bytes:
     """The logits of two prompts, of a token more for both, and of a single token."""
     decoder, caches = Decoder(network), [KeyValueCache(), KeyValueCache()]
     text = _seeded_text(network.architecture)

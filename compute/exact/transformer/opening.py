@@ -8,7 +8,7 @@ import numpy as np
 
 from compute.exact.float32 import reference
 from compute.exact.float32.kernels import Kernels
-from compute.exact.transformer import GGUF_VERSION
+from compute.exact.transformer import GGUF_VERSION, GGUF_VERSIONS, VERSION
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.bert import Bert
 from compute.exact.transformer.decoder import Decoder
@@ -17,9 +17,10 @@ from compute.exact.transformer.frozen import Arranged
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.known import check_arithmetic, checked_kernels
+from compute.exact.transformer.known_operations import check_operations
 from compute.exact.transformer.known_steps import are_steps_right, check_gguf_types, choose_layout
 from compute.exact.transformer.layers import Tensors
-from compute.exact.transformer.llama import Llama
+from compute.exact.transformer.planned import PlannedNetwork
 from compute.exact.transformer.vit import Vit
 
 _M = TypeVar("_M", Encoder, Decoder, ImageEncoder)
@@ -34,7 +35,7 @@ def open_model(
     """
     if isinstance(sizes, Architecture):
         sizes.check_version(arithmetic)
-    elif arithmetic == GGUF_VERSION:
+    elif arithmetic > VERSION:
         raise unsupported(f"models for images do not run in version {arithmetic} of the exact pass")
     network: Any
     if arithmetic == 1:
@@ -46,24 +47,26 @@ def open_model(
     elif isinstance(sizes, ImageArchitecture):
         network = Vit(sizes, tensors, checked_kernels())
     elif sizes.is_decoder:
-        network = open_llama(sizes, tensors, arithmetic)
+        network = open_decoder(sizes, tensors, arithmetic)
     else:
         network = Bert(sizes, tensors, checked_kernels(), partial(_has_steps, arithmetic))
     return kind(network)
 
 
-def open_llama(
+def open_decoder(
     sizes: Architecture, tensors: Tensors, arithmetic: int, arranged: Arranged | None = None
-) -> Llama:
+) -> PlannedNetwork:
     """Open a decoder's network since version 2. Raises as `open_model`."""
     kernels, has_steps = _choose_kernels(arithmetic), partial(_has_steps, arithmetic)
-    network = Llama(sizes, tensors, kernels, has_steps, choose_layout, arranged)
-    if arithmetic == GGUF_VERSION:
+    network = PlannedNetwork(sizes, tensors, kernels, has_steps, choose_layout, arranged)
+    if arithmetic in GGUF_VERSIONS:
         check_gguf_types(network.type_names)
+    if sizes.plan.is_extended and kernels is not reference:
+        check_operations(sizes.is_gguf)
     return network
 
 
-def prepare_steps(network: Llama, arithmetic: int) -> None:
+def prepare_steps(network: PlannedNetwork, arithmetic: int) -> None:
     """Compile and test now what the first token would otherwise wait for."""
     for type_name in network.type_names:
         _has_steps(arithmetic, type_name)
@@ -80,8 +83,8 @@ def name_arrangement(arithmetic: int, block_types: Iterable[str]) -> str:
 
 
 def _choose_kernels(arithmetic: int) -> Kernels:
-    """Version 3 runs only in steps, which have a test of their own."""
-    if arithmetic != GGUF_VERSION:
+    """GGUF files run only in steps, which have a test of their own."""
+    if arithmetic not in GGUF_VERSIONS:
         return checked_kernels()
     from compute.exact.float32 import compiled
 
@@ -89,5 +92,6 @@ def _choose_kernels(arithmetic: int) -> Kernels:
 
 
 def _has_steps(arithmetic: int, type_name: str) -> bool:
+    first = GGUF_VERSION if arithmetic in GGUF_VERSIONS else VERSION
     is_compiled = _choose_kernels(arithmetic) is not reference
-    return is_compiled and are_steps_right(arithmetic, type_name)
+    return is_compiled and are_steps_right(first, type_name)

@@ -19,7 +19,7 @@ from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.frozen import Adapters
 from compute.exact.transformer.known import checked_kernels
-from compute.exact.transformer.llama import Llama
+from compute.exact.transformer.planned import PlannedNetwork
 from compute.fitting.neural.run import weigh_losses
 from compute.models.lora.recipe import LoraRecipe, frozen_factors
 from compute.models.overtime import check_overtime
@@ -35,7 +35,7 @@ TAPE_CELLS_MAX: Final = 1 << 27
 
 class LoraGradients:
     def __init__(self, recipe: LoraRecipe, model: Encoder | Decoder) -> None:
-        assert isinstance(model.network, Bert | Llama)
+        assert isinstance(model.network, Bert | PlannedNetwork)
         self._recipe, self._model, self._network = recipe, model, model.network
         self._frozen = {name: constant(a) for name, a in frozen_factors(recipe).items()}
 
@@ -71,7 +71,7 @@ class LoraGradients:
             after = forward(Node(states[-1].value), layers, constants)
             states.append(Node(after.value, is_trained=True))
         result = forward(states[-1], last, nodes)
-        if isinstance(self._network, Llama):
+        if isinstance(self._network, PlannedNetwork):
             loss, gradient = _weigh_answers(self._network, result.value, rows, share)
         else:
             result = self._network.head(tape, result, lengths, *nodes[-2:])
@@ -103,7 +103,7 @@ def _micro_batches(rows: Sequence[TokenRow]) -> list[slice]:
 
 
 def _weigh_answers(
-    network: Llama, states: Float32s, rows: Sequence[TokenRow], share: float
+    network: PlannedNetwork, states: Float32s, rows: Sequence[TokenRow], share: float
 ) -> tuple[float, Float32s]:
     """The loss, and the gradient of the last states. Each chat counts alike, as in its score."""
     starts = accumulate((len(row.tokens) for row in rows[:-1]), initial=0)

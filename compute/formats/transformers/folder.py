@@ -39,9 +39,12 @@ class FolderModel(TransformersModel):
     @classmethod
     def load(cls, spec: EngineSpec, blobs: tuple[bytes, ...], _: AllowedBases | None) -> Self:
         """Raises Invalid(`job_inputs`), and as `unpack_folder`."""
-        if not blobs or spec.engine.format_version != transformer.VERSION:
-            raise Invalid("job_inputs", "a brought folder has blobs, and runs in version 2")
+        version = spec.engine.format_version
+        if not blobs or version not in (transformer.VERSION, transformer.EXTENDED_VERSION):
+            raise Invalid("job_inputs", "a brought folder has blobs, and runs in version 2 or 4")
         source, rule = unpack_folder(blobs, check_overtime), read_rule(spec)
+        if version != source.arithmetic:
+            raise Invalid("job_inputs", f"this folder runs in version {source.arithmetic}")
         if spec.base != (base := _size_of(source)):
             raise Invalid("job_inputs", "the job does not state the true size of its model")
         if source.takes_images and rule != find_rule(source, None):

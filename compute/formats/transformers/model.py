@@ -86,7 +86,7 @@ class TransformersModel(OpenedModel):
         if spec.base is None or blobs:
             raise Invalid("job_inputs", "a pretrained model has a base, and no blobs")
         # Only GGUF files run in their version, so `check_version` also finds a wrong format.
-        if (spec.engine.format_version == transformer.GGUF_VERSION) != cls.is_gguf or (
+        if (spec.engine.format_version in transformer.GGUF_VERSIONS) != cls.is_gguf or (
             spec.base.name and spec.base.names_gguf != cls.is_gguf
         ):
             why = f"the engine {spec.engine.title} cannot run {spec.base.title}"
@@ -105,6 +105,10 @@ class TransformersModel(OpenedModel):
             base=base,
             version=pretrained.arithmetic,
             embedding=rule,
+            idle_parameters=0
+            if pretrained.takes_images
+            else pretrained.architecture.idle_parameters,
+            notes=pretrained.notes,
             **fields,
         )
         if rule is None or not pretrained.takes_images:

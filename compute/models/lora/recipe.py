@@ -111,6 +111,8 @@ class LoraRecipe:
         """Raises Invalid(`recipe_misfit`)."""
         if architecture.is_gguf:
             raise Invalid("recipe_misfit", "its base is a GGUF file, which cannot be fine-tuned")
+        if not architecture.is_trainable:
+            raise Invalid("recipe_misfit", "the architecture of its base cannot be fine-tuned")
         if (
             (self.is_chat, self.width) != (architecture.is_decoder, architecture.width)
             or self.length > architecture.context

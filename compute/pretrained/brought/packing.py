@@ -20,7 +20,7 @@ from compute.pretrained.brought.document import (
     encode_document,
 )
 from compute.pretrained.brought.repeatable import RepeatableCoder
-from compute.pretrained.brought.unpacking import head_shapes, unpack_folder
+from compute.pretrained.brought.unpacking import check_travels, head_shapes, unpack_folder
 from compute.pretrained.config import PREPROCESSOR, MemoryFile, read_text
 from compute.pretrained.heads import CROSS_ENCODER
 from compute.pretrained.model import Pretrained
@@ -49,6 +49,8 @@ _KEYS: Final = {
         rope_parameters rope_scaling rope_theta sbert_ce_default_activation_function
         sentence_transformers sliding_window tie_word_embeddings tokenizer_class type_vocab_size
         use_sliding_window vocab_size
+        attention_multiplier embedding_multiplier logits_scaling no_rope_layer_interval
+        no_rope_layers num_experts_per_tok num_local_experts residual_multiplier
     """,
     "generation_config.json": "eos_token_id",
     "tokenizer_config.json": _TOKENIZER_KEYS,
@@ -67,6 +69,7 @@ def pack_folder(model: Pretrained) -> tuple[bytes, ...]:
 
     Raises Invalid(`pretrained_unsupported`), and as `Pretrained.load`.
     """
+    check_travels(model.sizes)
     head = head_shapes(model)
     stored = dict(sorted(find_tensors(model.weights, model.sizes, head).items()))
     _check_size("weights", sum(tensor.size for tensor in stored.values()), WEIGHT_BYTES_MAX)

@@ -137,6 +137,7 @@ def unpack_folder(blobs: Sequence[bytes], on_step: Callable[[], None] = lambda: 
     document = decode_document(blobs[0])
     files = document.files
     sizes = read_config(_require(files, "config.json"))
+    check_travels(sizes)
     architecture, coder, images = LACKING, LACKING, None
     if isinstance(sizes, ImageArchitecture):
         images = read_preprocessor(_require(files, PREPROCESSOR), sizes)
@@ -153,6 +154,15 @@ def unpack_folder(blobs: Sequence[bytes], on_step: Callable[[], None] = lambda: 
     )
     shapes = {**sizes.shapes(), **head_shapes(model)}
     return replace(model, format=_find_weights(shapes, document.types, blobs[1:]))
+
+
+def check_travels(sizes: Architecture | ImageArchitecture) -> None:
+    """Refuse an architecture that operators must name. Raises Invalid(`pretrained_unsupported`)."""
+    if isinstance(sizes, Architecture) and sizes.needs_naming:
+        raise unsupported(
+            f"its architecture {sizes.variant} has run only with random weights, so it cannot "
+            "travel with a job; operators must allow the model by its name"
+        )
 
 
 def head_shapes(model: Pretrained) -> Shapes:

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import numpy as np
 
+from compute.exact.architectures.settings import shown as shown
 from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.transformer.architecture import unsupported
 from compute.pretrained.config import malformed
@@ -47,7 +48,6 @@ _ARRAY: Final = 9
 _NUMBERS: Final = {**dict(enumerate("BbHhIif?")), 10: "Q", 11: "q", 12: "d"}
 """The other types of metadata, as `struct` and numpy name them."""
 _LENGTH: Final = struct.Struct("<Q")
-_SHOWN_CHARS: Final = 60
 
 ReadBeginning = Callable[[int], bytes]
 """Gives the first so many bytes of a file."""
@@ -113,13 +113,6 @@ def check_types(headers: Iterable[GgufHeader]) -> None:
             f"it has tensors of the type {named}; AIOS runs its architecture, but only in "
             f"{', '.join(sorted(_ITEMS))}. Choose another file of it, such as Q4_K_M or Q8_0"
         )
-
-
-def shown(value: object) -> str:
-    """Make a value from a file fit for a message: short, and without control characters."""
-    if isinstance(value, list | np.ndarray):
-        return "a list"
-    return ascii(str(value)[:_SHOWN_CHARS])[1:-1]
 
 
 class _Cursor:

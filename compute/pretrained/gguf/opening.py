@@ -68,7 +68,8 @@ class GgufFormat:
 
         def read(name: str) -> npt.NDArray[Any]:
             tensor = self.tensors[name].read()
-            is_paired = not sizes.variant and name.endswith(("q_proj.weight", "k_proj.weight"))
+            is_rotated = name.endswith(("q_proj.weight", "k_proj.weight"))
+            is_paired = is_rotated and sizes.design.has_paired_rows
             return _unpair_rows(tensor, sizes.head_width) if is_paired else tensor
 
         return read

@@ -10,7 +10,7 @@ from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.image_encoder import ImageEncoder
 from compute.exact.transformer.known import seeded_tensors
-from compute.exact.transformer.llama import Llama
+from compute.exact.transformer.planned import PlannedNetwork
 from compute.exact.transformer.vit import Vit
 
 each_version = pytest.mark.parametrize("form", [v1, compiled], ids=["version 1", "version 2"])
@@ -23,7 +23,7 @@ def model(sizes, form=compiled, change=lambda tensor: tensor, replaced=()):
     if isinstance(sizes, ImageArchitecture):
         kind, old, new = ImageEncoder, v1.Vit, Vit
     elif sizes.is_decoder:
-        kind, old, new = Decoder, v1.Llama, Llama
+        kind, old, new = Decoder, v1.Llama, PlannedNetwork
     else:
         kind, old, new = Encoder, v1.Bert, Bert
     return kind(old(sizes, tensors.get) if form is v1 else new(sizes, tensors.get, form))

@@ -9,13 +9,21 @@ import numpy as np
 
 from compute.exact.compiling import using_threads
 from compute.exact.float32 import compiled, reference
-from compute.exact.float32.cached import VALUES, CachedHeads, CachedPiece, CacheLayout
+from compute.exact.float32.cached import (
+    VALUES,
+    Attention,
+    CachedHeads,
+    CachedPiece,
+    CacheLayout,
+    KeyHeads,
+)
 from compute.exact.float32.tape import Node, Tape
 from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.quantized.matrix import QuantizedMatrix
 from compute.exact.steps.recording import Recorder
 from compute.exact.steps.tuning import list_tiles
 from compute.exact.transformer.known import check_arithmetic
+from compute.exact.transformer.known_operations import check_operations
 from compute.exact.transformer.known_steps import DECODER_HASHES, are_steps_right, choose_layout
 from tests.compute.exact.kernel_cases import Draw, bits, fenced
 
@@ -58,13 +66,14 @@ def check_float16():
     ties = (halves + np.roll(halves, 1)) / 2
     ties[:4] = 65520, -65520, 1e30, 1e-42
     v = np.concatenate([halves, ties, np.nextafter(ties, np.inf), np.nextafter(ties, -np.inf)])
-    layout, recorder = CacheLayout(1, len(v) // 4096, 4096, "F16"), Recorder()
+    layout = CacheLayout((KeyHeads(len(v) // 4096, 4096),), "F16")
+    recorder = Recorder(layout)
     x, turns = np.r_[np.zeros(2 * len(v), np.float32), v], np.zeros(4096, np.float32)
-    attended = recorder.attend(layout, recorder.input(len(turns)), recorder.input(len(x)), 0)
+    attended = recorder.attend(recorder.input(len(x)), recorder.input(len(turns)), Attention(0))
     heads = CachedHeads(layout, 1)
-    [y] = recorder.finish(attended).run([turns[None], x[None]], [CachedPiece(heads, 0, 1)])
+    [y] = recorder.finish(attended).run([x[None], turns[None]], [CachedPiece(heads, 0, 1)])
     expected = v.astype(np.float16).astype(np.float32)
-    stored = heads.array[0, :, VALUES, :4096].astype(np.float32).ravel()
+    stored = heads.list_layers()[0][:, VALUES, :4096].astype(np.float32).ravel()
     assert np.array_equal(bits(stored), bits(expected))
     assert np.array_equal(bits(y), bits(expected + 0))
 
@@ -74,6 +83,8 @@ if __name__ == "__main__":
         check_arithmetic(3)
         assert all(are_steps_right(2, name) for name in DECODER_HASHES[2])
         check_float16()
+        check_operations(is_gguf=False)
+        check_operations(is_gguf=True)
         for own in BLOCK_TYPES.values():
             assert choose_layout(own.name).tiles == list_tiles()[0], "the fastest tiles fail"
             for number in range(30):

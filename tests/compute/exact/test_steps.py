@@ -28,9 +28,9 @@ from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.known import DECODER, ENCODER, seeded_tensors
 from compute.exact.transformer.known_steps import DECODER_HASHES, seeded_tensor
-from compute.exact.transformer.llama import Llama
 from compute.exact.transformer.lora import linear_maps
 from compute.exact.transformer.opening import open_model
+from compute.exact.transformer.planned import PlannedNetwork
 from compute.exact.transformer.sampling import canonical
 from compute.exact.transformer.seeded import seeded_floats
 from p2p_aios.errors import Invalid, Unavailable
@@ -73,7 +73,9 @@ def draw_model(draw, is_gguf):
 def test_steps_give_the_bits_of_the_tape(arithmetic, seed, monkeypatch):
     draw = Draw(10 * arithmetic + seed)
     sizes, tensors = draw_model(draw, arithmetic == 3)
-    decoders = [Decoder(Llama(sizes, tensors, compiled, lambda _, has=has: has)) for has in (0, 1)]
+    decoders = [
+        Decoder(PlannedNetwork(sizes, tensors, compiled, lambda _, has=has: has)) for has in (0, 1)
+    ]
     if arithmetic == 2 and seed % 2:
         factors = {
             name: (seeded_floats("a", (3, inputs), 8), seeded_floats(name, (outputs, 3)))
@@ -100,7 +102,7 @@ def test_steps_give_the_bits_of_the_tape(arithmetic, seed, monkeypatch):
 @pytest.mark.parametrize("seed", range(4))
 def test_tokens_whose_logits_nobody_wants_still_reach_the_cache(arithmetic, seed):
     draw = Draw(seed)
-    decoder = Decoder(Llama(*draw_model(draw, arithmetic == 3), compiled, lambda _: True))
+    decoder = Decoder(PlannedNetwork(*draw_model(draw, arithmetic == 3), compiled, lambda _: True))
     text, held = draw.random.integers(77, size=500).tolist(), KeyValueCache()
     expected = list(map(canonical, next(decoder.logits(text))))
     while piece := text[len(held.tokens) :][: draw.one_of((2, 30, 193, 250))]:
@@ -159,7 +161,7 @@ def test_a_token_takes_one_call_for_the_layers_and_one_for_its_logits(arithmetic
     decoder, held = opened(arithmetic), KeyValueCache()
     decoder.next_logits([1], held)
     monkeypatch.setattr(program, "run_step", counted := Mock(wraps=program.run_step))
-    monkeypatch.setattr("compute.exact.transformer.llama.Tape", None)
+    monkeypatch.setattr("compute.exact.transformer.planned.Tape", None)
     decoder.next_logits([1, 2], held)
     assert counted.call_count == 2
 
@@ -236,8 +238,8 @@ def test_the_unused_room_of_a_long_cache_takes_no_memory():
         return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
 
     before, token = resident_bytes(), np.ones((1, 256 * 64), np.float32)
-    heads = cached.CachedHeads(cached.CacheLayout(1, 256, 64, "F32"), 4096)
-    heads.extend(0, 0, token, token)
+    heads = cached.CachedHeads(cached.CacheLayout((cached.KeyHeads(256, 64),), "F32"), 4096)
+    heads.write(0, 0, token, token)
     assert resident_bytes() - before < heads.array.nbytes / 4
 
 

@@ -69,7 +69,7 @@ def test_blocks_have_the_weights_that_the_package_finds(path, kind):
 @pytest.mark.parametrize(
     ("key", "value", "said"),
     [
-        ("general.architecture", "gemma3", "unsupported.*architecture is gemma3"),
+        ("general.architecture", "gpt-oss", "unsupported.*architecture is gpt-oss"),
         ("general.architecture", None, "unsupported.*not named"),
         ("general.type", "adapter", "unsupported.*is adapter"),
         ("llama.expert_count", 8, "unsupported.*expert_count is 8"),
@@ -79,9 +79,8 @@ def test_blocks_have_the_weights_that_the_package_finds(path, kind):
         ("llama.attention.value_length", 4, "unsupported.*value_length is 4"),
         ("llama.attention.head_count_kv", [2, 1], "unsupported.*is a list"),
         ("llama.rope.dimension_count", 4, "unsupported.*dimension_count"),
-        ("llama.rope.scaling.type", "yarn", "unsupported.*is yarn"),
-        ("llama.rope.scaling.factor", 4.0, "unsupported.*factor is 4"),
-        ("llama.rope.scale_linear", 2.0, "unsupported.*scale_linear"),
+        ("llama.rope.scaling.type", "longrope", "unsupported.*is longrope"),
+        ("llama.rope.scaling.factor", 0.5, "unsupported.*factor of positions is 0.5"),
         ("llama.rope.freq_base", float("nan"), "unsupported.*rope_theta"),
         ("prism.hadamard.version", 1, "unsupported.*hadamard"),
         ("llama.block_count", 10**9, "unsupported.*layers"),

@@ -204,11 +204,11 @@ def test_only_a_sliding_window_in_use_bounds_the_context(tmp_path, is_used, cont
 @pytest.mark.parametrize(
     ("config", "told"),
     [
-        (QWEN2 | {"rope_scaling": {"type": "yarn", "factor": 4.0}}, "rope_type is yarn"),
+        (QWEN2 | {"rope_scaling": {"type": "longrope"}}, "rope_type is longrope"),
         (QWEN2 | {"layer_types": ["sliding_attention"]}, "layer_types is sliding_attention"),
         (QWEN2 | {"is_causal": False}, "is_causal"),
         (QWEN3 | {"attention_bias": True}, "attention_bias"),
-        (QWEN3 | {"model_type": "qwen3_moe"}, "architecture is qwen3_moe"),
+        (QWEN3 | {"model_type": "qwen2_moe"}, "architecture is qwen2_moe"),
         (ROBERTA | {"pad_token_id": None}, "pad_token_id"),
         (ROBERTA | {"pad_token_id": 129}, "pad_token_id"),
         (ROBERTA | {"position_embedding_type": "rotary"}, "position_embedding_type"),

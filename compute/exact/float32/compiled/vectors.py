@@ -54,6 +54,12 @@ def store(code: Code, row: Array, start: Value, vector: Value) -> None:
     instructions.store(code, row.at(start), vector, code.sub(row.shape[0], start))
 
 
+@written()
+def store_one(code: Code, row: Array, index: Value, number: Value) -> None:
+    """Write one float."""
+    code.store(code.fptrunc(number, FLOAT32), row.at(index))
+
+
 @written(_MASK)
 def first_lanes(code: Code, count: Value) -> Value:
     return instructions.first_lanes(code, count, CHAINS)
@@ -139,6 +145,10 @@ for _formula in (
     formulas.sigmoid,
     formulas.swiglu,
     formulas.swiglu_gradient,
+    formulas.geglu,
+    formulas.glu,
+    formulas.soft_cap,
+    formulas.softplus,
     formulas.rotate,
     formulas.cut_off,
     formulas.adamw,
