@@ -26,11 +26,15 @@ class CallingForm:
     def lark(self) -> str:
         """Each schema has a rule of its own, so that a `$ref` means what it means alone."""
         syntax, tools = self._syntax, callable_tools(self._read)
+        ending = f"{self._calls()} {self._fixed(syntax.closing)}"
         rules = {
             "start": self._start(),
-            "calls": f"{self._fixed(syntax.opening)} {self._calls()} {self._fixed(syntax.closing)}",
+            "calls": f"{self._fixed(syntax.opening)} {ending}",
             "call": " | ".join(f"call_{number}" for number in range(len(tools))),
         }
+        if syntax.spelled:
+            rules["start"] += f" | {self._fixed(self._spelled_opening())} {ending}"
+            rules["TEXT"] = f"{_ANY_TEXT} & ~({json.dumps(syntax.spelled)} {_ANY_TEXT}?)"
         for number, tool in enumerate(tools):
             head = self._fixed(tool["name"] + syntax.middle)
             rules[f"call_{number}"] = f"{head} arguments_{number}"
@@ -41,8 +45,13 @@ class CallingForm:
 
     def part(self, tokens: Sequence[int], is_end: bool) -> tuple[str, list[Json]]:
         """The text so far, and at the end the whole calls. tokens: which the grammar allows."""
-        start = self._find_calls(tokens)
+        start, spelled = self._find_calls(tokens), self._syntax.spelled
         text = self._spell(tokens[:start])
+        if spelled and text.startswith(spelled):
+            written = text.replace(self._spelled_opening(), self._syntax.opening, 1)
+            return "", self._whole_calls(written) if is_end else []
+        if spelled.startswith(text) and not is_end:
+            return "", []
         if start is None and is_end:
             return text, []
         # A line feed before a call is a part of its syntax.
@@ -53,6 +62,10 @@ class CallingForm:
         if written.startswith(self._answer_head):
             return written.removeprefix(self._answer_head).removesuffix(self._syntax.closing), []
         return text, self._whole_calls(written)
+
+    def _spelled_opening(self) -> str:
+        mark = self._coder.split_at_marks(self._syntax.opening)[0]
+        return self._syntax.spelled + self._syntax.opening.removeprefix(mark)
 
     def _arguments(self, tool: Json) -> Arguments:
         schema_text, version = tool["parameters"], self._version
@@ -76,6 +89,8 @@ class CallingForm:
             return f"calls | {head} answer {self._fixed(syntax.closing)}"
         if "schema" in self._read:
             return "calls | answer"
+        if syntax.spelled:
+            return "TEXT? calls?"
         return f"(calls | {_TEXT_UNLIKE_CALL})?" if syntax.is_bare else f"{_ANY_TEXT}? calls?"
 
     def _calls(self) -> str:

@@ -37,26 +37,28 @@ def _repeated(dialect: Dialect, opening: str, middle: str, closing: str, gap: st
     return CallSyntax(opening, middle, closing, closing + gap + opening, dialect)
 
 
-def _listed(dialect: Dialect, opening: str, closing: str) -> CallSyntax:
-    return CallSyntax(f"{opening}[{_NAME}", _ARGUMENTS, f"}}]{closing}", f"}}, {_NAME}", dialect)
+def _listed(dialect: Dialect, opening: str, closing: str, spelled: str = "") -> CallSyntax:
+    opening, closing = f"{opening}[{_NAME}", f"}}]{closing}"
+    return CallSyntax(opening, _ARGUMENTS, closing, f"}}, {_NAME}", dialect, spelled)
 
 
-_SYNTAXES: Final = {
+_SYNTAXES: Final = (
     _repeated(
         Dialect.QWEN_XML, "<tool_call>\n<function=", ">\n", "</function>\n</tool_call>", "\n"
-    ): {"<tool_call>", "</tool_call>"},
-    _repeated(Dialect.GEMMA4, "<|tool_call>call:", "{", "}<tool_call|>", ""): {
-        *("<|tool_call>", "<tool_call|>", GEMMA_QUOTE)
-    },
-    _repeated(Dialect.SMOLLM3, f"<tool_call>\n{_NAME}", _ARGUMENTS, "}\n</tool_call>", "\n"): {
-        *("<tool_call>", "</tool_call>")
-    },
-    _listed(Dialect.PHI4_MINI, "<|tool_call|>", "<|/tool_call|>"): {
-        *("<|tool_call|>", "<|/tool_call|>")
-    },
-    _listed(Dialect.GRANITE, "<|tool_call|>", ""): {"<|tool_call|>"},
+    ),
+    _repeated(Dialect.GEMMA4, "<|tool_call>call:", "{", "}<tool_call|>", ""),
+    _repeated(Dialect.SMOLLM3, f"<tool_call>\n{_NAME}", _ARGUMENTS, "}\n</tool_call>", "\n"),
+    _listed(Dialect.PHI4_MINI, "<|tool_call|>", "<|/tool_call|>"),
+    # Granite 3.1 is told to write the token, but has learned to write this text.
+    _listed(Dialect.GRANITE, "<|tool_call|>", "", spelled="<tool_call>"),
+)
+_NEEDED_MARKS: Final[dict[str, set[str]]] = {
+    Dialect.QWEN_XML: {"<tool_call>", "</tool_call>"},
+    Dialect.GEMMA4: {"<|tool_call>", "<tool_call|>", GEMMA_QUOTE},
+    Dialect.SMOLLM3: {"<tool_call>", "</tool_call>"},
+    Dialect.PHI4_MINI: {"<|tool_call|>", "<|/tool_call|>"},
+    Dialect.GRANITE: {"<|tool_call|>"},
 }
-"""With the marks that each needs."""
 _PROBE_ARGUMENTS: Final = {
     Dialect.QWEN_XML: "<parameter=probe_key>\nprobe_value\n</parameter>\n",
     Dialect.GEMMA4: f"probe_key:{GEMMA_QUOTE}probe_value{GEMMA_QUOTE}",
@@ -66,7 +68,7 @@ _PROBE_ARGUMENTS: Final = {
 
 def find_dialect(template: ChatTemplate, marks: Collection[str]) -> CallSyntax | None:
     """None if the template has none of these syntaxes. marks: as for `find_call_syntax`."""
-    fitting = (syntax for syntax, needed in _SYNTAXES.items() if needed.issubset(marks))
+    fitting = (syntax for syntax in _SYNTAXES if _NEEDED_MARKS[syntax.dialect].issubset(marks))
     return next((syntax for syntax in fitting if _is_followed(template, syntax)), None)
 
 

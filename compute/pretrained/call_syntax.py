@@ -35,6 +35,8 @@ class CallSyntax:
     """From the arguments of a call to the name of the next. None: a turn has only one call."""
     dialect: str = ""
     """A `Dialect`. Without one, the template writes the calls, with their arguments as JSON."""
+    spelled: str = ""
+    """A plain text with which an answer may begin, in place of the first token of `opening`."""
 
     @property
     def is_bare(self) -> bool:

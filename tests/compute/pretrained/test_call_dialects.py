@@ -124,6 +124,19 @@ def test_the_model_writes_text_and_calls_in_its_syntax(chats, dialect):
     assert (output["text"], output["tool_calls"]) == ("Wait.", CALLS)
 
 
+def test_granite_may_spell_the_beginning_of_its_calls(chats):
+    skill = chats[Dialect.GRANITE]
+    words = WRITTEN[Dialect.GRANITE].replace("<|tool_call|>", "<tool_call>")
+    for options in ({}, {"tool_choice": "required"}, {"schema": TEXT}):
+        assert may_write(skill, words, tools=TOOLS, **options)
+        output = write(skill, words, tools=TOOLS, **options)
+        assert (output["text"], output["tool_calls"]) == ("", CALLS)
+    assert not may_write(skill, "<tool_call>[]", tools=TOOLS)
+    for text in ("<tool", "<tools>", "A <tool_call>"):
+        assert may_write(skill, text, tools=TOOLS)
+        assert write(skill, text, tools=TOOLS)["text"] == text
+
+
 @each
 def test_a_cut_answer_keeps_only_its_whole_calls(chats, dialect):
     tokens, answer = tokens_of(chats[dialect], WRITTEN[dialect]), begin(chats[dialect], tools=TOOLS)
