@@ -24,6 +24,7 @@ from compute.answers.formats import (
     cannot,
     check_model_file,
     load_spec,
+    open_instead,
     open_model,
     recognize_format,
 )

@@ -46,6 +46,8 @@ class ModelUse:
     parameters_max: int | None = None
     recorded: EngineSpec | None = None
     """Of work that is verified. The model takes its settings and its base, if they fit."""
+    renews: bool = False
+    """Whether to get the newest commit of a published graph, and to mend its files."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -185,8 +187,13 @@ def open_model(name: str, use: ModelUse) -> OpenedModel:
     try:
         return open_in_format(DEFAULT_FORMAT, name, use)
     except Invalid as fault:
-        if fault.code != "pretrained_unsupported" or not (format := find_published(name, use)):
-            raise
+        return open_instead(fault, name, use)
+
+
+def open_instead(refusal: Invalid, name: str, use: ModelUse) -> OpenedModel:
+    """Open in another format what the default one has refused. Raises the refusal if none can."""
+    if refusal.code != "pretrained_unsupported" or not (format := find_published(name, use)):
+        raise refusal
     return open_in_format(format, name, use)
 
 

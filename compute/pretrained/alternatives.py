@@ -1,6 +1,6 @@
 """For a model that is refused, a near one that runs."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
@@ -35,6 +35,16 @@ def nearest_to(config: Mapping[str, Any]) -> str:
     if "Image" in named or any(key in config for key in _IMAGE_KEYS):
         return FOR_IMAGES
     return FOR_SKILL[Skill.EMBED]
+
+
+def instead_of_architecture(config: Mapping[str, Any], known: Collection[str]) -> str:
+    """As `nearest_to`. An encoder of texts of an unknown architecture can also run as a graph."""
+    nearest = nearest_to(config)
+    if nearest in (FOR_CHATS, FOR_IMAGES) or str(config.get("model_type")) in known:
+        return nearest
+    return (
+        f"In jobs and agents, its export to ONNX may run (docs/computing/own-model.md). {nearest}"
+    )
 
 
 @contextmanager

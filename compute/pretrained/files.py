@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from compute.exact.transformer.architecture import unsupported
 from compute.exact.transformer.image_architecture import ImageArchitecture
-from compute.pretrained.alternatives import nearest_to, suggesting
+from compute.pretrained.alternatives import instead_of_architecture, nearest_to, suggesting
 from compute.pretrained.config import (
+    FAMILIES,
     PREPROCESSOR,
     malformed,
     read_config,
@@ -164,7 +165,7 @@ def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrain
         why = "there is no config.json, so this is no model of transformers"
         raise _without("config.json", malformed(why))
     settings, files = read_settings(config), {config.name: config}
-    with suggesting(nearest_to(settings)):
+    with suggesting(instead_of_architecture(settings, FAMILIES)):
         architecture = read_config(config)
     check_parameters(architecture.parameters, parameters_max)
     with suggesting(nearest_to(settings)):

@@ -2,7 +2,7 @@
 
 import os
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from hashlib import sha256
@@ -24,6 +24,7 @@ from compute.models.lora.recipe import LoraRecipe
 from compute.pretrained.api import (
     ChatMessage,
     CheckModel,
+    FileHasher,
     OnStep,
     Pretrained,
     Thinking,
@@ -363,6 +364,30 @@ def export_merged(model: "TrainedModel", out: Path, warn: Callable[[str], None])
         warn(f"pass truncation=True in transformers: the model reads {recipe.length} tokens")
     if open_base(str(find_base(recipe.base).folder)).base.id != recipe.base.id:
         warn("warning: the model was trained without some settings that transformers will follow")
+
+
+def pull_model(
+    name: str, on_progress: OnStep, warn: Callable[[str], None]
+) -> tuple[dict[str, object], Mapping[str, str]]:
+    """Get the newest commit of a model. Gives what it is, and the hashes of its files.
+
+    Raises as `open_pretrained` and `open_instead`.
+    """
+    try:
+        pretrained = open_pretrained(name, renew=True, on_progress=on_progress)
+    except Invalid as refusal:
+        # Imported here: a pretrained model needs no Arrow.
+        from compute.answers.api import ModelUse, claimed_base, open_instead
+
+        model = open_instead(refusal, name, ModelUse(on_progress=on_progress, renews=True))
+        for note in model.notes:
+            warn(note)
+        folder, hasher = Path(os.path.commonpath(model.files)), FileHasher(on_progress)
+        folder = folder.parent if folder.is_file() else folder
+        hashes = {str(file.relative_to(folder)): hasher.hash(file) for file in sorted(model.files)}
+        id = claimed_base(model).id.hex()
+        return {"id": id, "kind": "ONNX graph", "folder": str(folder)}, hashes
+    return describe_pretrained(pretrained, warn), pretrained.hashes
 
 
 def describe_pretrained(pretrained: Pretrained, warn: Callable[[str], None]) -> dict[str, object]:

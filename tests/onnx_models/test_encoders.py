@@ -247,6 +247,10 @@ def test_a_name_without_safetensors_gives_its_graph(hub, aios, monkeypatch):
     assert f"onnx/model.onnx of {NAME}@{hub.commit}" in ran.err
     assert pq.read_table("out.parquet")["embedding"].to_pylist() == [TABLE[1].tolist()]
     assert not any("fp16" in path for _, path, _ in hub.requests)
+    hub.commit = "d" * 40
+    pulled = json.loads(aios(f"model pull {NAME} --json").out)
+    assert pulled["folder"].endswith(hub.commit)
+    assert {"onnx/model.onnx", "tokenizer.json"} <= pulled["files"].keys()
     with pytest.raises(Invalid, match="pretrained_"):
         choose_model("embed", NAME, size_max=10**9)  # as for the callers of a node
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
@@ -261,6 +265,13 @@ def test_a_graph_that_is_too_large_gives_way_to_its_int8_form(hub, monkeypatch):
     Path("graphs/onnx/model.onnx").write_bytes(bytes(5000))
     monkeypatch.setattr(published, "GRAPH_BYTES_MAX", 4000)
     assert "model_quantized.onnx of" in choose_model("embed", NAME).model.notes[0]
+
+
+def test_an_encoder_without_a_graph_is_told_to_export_one(hub):
+    hub.folder = Path(write_encoder("graphs"))
+    os.remove("graphs/onnx/model.onnx")
+    with pytest.raises(Invalid, match=r"its architecture is .*its export to ONNX may run"):
+        choose_model("embed", NAME)
 
 
 def test_the_graph_of_a_chat_model_is_not_downloaded(hub):

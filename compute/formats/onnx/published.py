@@ -59,7 +59,7 @@ def has_graph(name: str, use: ModelUse) -> bool:
     if use.parameters_max is not None or os.path.lexists(name):
         return False
     with suppress(Invalid, Unavailable):
-        snapshot = open_snapshot(name, FileHasher(use.on_progress))
+        snapshot = open_snapshot(name, FileHasher(use.on_progress, use.renews))
         files = snapshot.list_files()
         if any(graph in files for graph in _GRAPHS):
             writes = nearest_to(read_settings(snapshot.fetch(CONFIG))) == FOR_CHATS
@@ -74,7 +74,7 @@ def fetch_graph(name: str, use: ModelUse) -> PublishedGraph | None:
     """
     if name.lower().endswith(".onnx") or not has_graph(name, use):
         return None
-    snapshot = open_snapshot(name, FileHasher(use.on_progress))
+    snapshot = open_snapshot(name, FileHasher(use.on_progress, use.renews))
     files = snapshot.list_files()
     graph, *data = _choose_graph(files, snapshot.size)
     settings = [

@@ -61,17 +61,19 @@ def pull(model: PretrainedArgument) -> None:
     aios model pull facebook/dinov2-small
     aios model pull ./my-model --json
     """
-    from compute.sdk.pretrained import describe_pretrained, open_pretrained
+    from compute.sdk.pretrained import pull_model
 
     refuse_unexported(model)
+    notes: list[str] = []
     with open_steps() as show:
-        pretrained = open_pretrained(model, renew=True, on_progress=show)
-    fields = describe_pretrained(pretrained, warn)
+        fields, hashes = pull_model(model, show, notes.append)
+    for note in notes:
+        warn(note)
     if current().is_json:
-        emit_json({**fields, "files": pretrained.hashes})
+        emit_json({**fields, "files": hashes})
     else:
         emit_fields(fields)
-        say("", *(f"{digest}  {name}" for name, digest in pretrained.hashes.items()))
+        say("", *(f"{digest}  {name}" for name, digest in hashes.items()))
 
 
 def chat(
