@@ -117,7 +117,8 @@ class LastTokenSkill(EmbedSkill):
     def estimate_work(self, tokens: int) -> int:
         """Count the multiplications for a text, with those of its attention."""
         sizes = self.pretrained.architecture
-        return tokens * (sizes.parameters + sizes.layers * sizes.heads * sizes.head_width * tokens)
+        attention = sizes.layers * sizes.heads * sizes.head_width * tokens
+        return tokens * (sizes.parameters - sizes.idle_parameters + attention)
 
     def vectors(self, sequences: Sequence[list[int]], rule: EmbeddingRule) -> Float32s:
         if rule.pooling is not Pooling.LAST:

@@ -299,7 +299,7 @@ def test_modernbert_embeds_without_its_head_and_within_the_limits_of_a_row(monke
         ports = {"input_names": names, "output_names": ["logits"], "dynamo": False}
         free = {name: {0: "N", 1: "T"} for name in names}
         torch.onnx.export(outer, (ids, ids * 0 + 1), "m/model.onnx", dynamic_axes=free, **ports)
-    monkeypatch.setattr(trials, "COST_MAX", Cost(work := 1 << 30, 1 << 30))
+    monkeypatch.setattr(trials, "COST_MAX", Cost(work := 1 << 33, 1 << 30))
     source = table("text", *TEXTS, "dog " * 9000)
     out, opened = run_task("m", source), fit("m", source).model
     for text, vector in zip(TEXTS, out["embedding"], strict=False):
@@ -308,4 +308,5 @@ def test_modernbert_embeds_without_its_head_and_within_the_limits_of_a_row(monke
     length = opened.document.encoder.tokens
     assert f"allow {length:,} of the model's 8,192 tokens" in out["notes"]
     assert (out["is_cut"][-1], out["error"][-1]) == (True, None)
+    assert 512 < length < trials.TOKENS_MAX
     assert work // 2 < opened.terms.work <= work

@@ -105,6 +105,7 @@ def hub(tmp_path, monkeypatch):
         monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
         monkeypatch.setattr(hub_module, "PAUSE_S", 0.01)
         monkeypatch.setenv("HF_TOKEN", TOKEN)
+        monkeypatch.setattr("compute.pretrained.bases._BY_NAME", {})  # NAME means another model.
         yield hub
 
 

@@ -39,6 +39,7 @@ _POOLED: Final = "pooler_output"
 """It is the embedding of CLIP and SigLIP. Other models have it for a task of their training."""
 _WITH_WORD_HEAD: Final = ("bert", "distilbert", "modernbert", "roberta", "xlm-roberta")
 """The types whose head `drop_word_head` finds."""
+_USUAL_HEADS: Final = 16
 _POOLING_WORDS: Final = {
     Pooling.MEAN: "the mean of all tokens",
     Pooling.CLS: "that of the first token",
@@ -87,7 +88,8 @@ def _choose(model: "OnnxModel", skill: Skill, config: Settings, find: FindFile) 
     tokens = 0
     if beside.tokens is not None:
         stated = read_processing(read_sentence_settings(find)) or beside.tokens.context
-        tokens = find_longest(model, stated := min(stated, beside.tokens.context))
+        stated, heads = min(stated, beside.tokens.context), config.get("num_attention_heads")
+        tokens = find_longest(model, stated, heads if type(heads) is int else _USUAL_HEADS)
         if tokens < stated:
             notes.append(f"the limits of a row allow {tokens:,} of the model's {stated:,} tokens")
     feeds, outcome = try_row(model)

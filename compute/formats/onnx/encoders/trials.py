@@ -19,11 +19,12 @@ if TYPE_CHECKING:
     from compute.formats.onnx.model import OnnxModel
 
 TOKENS_MAX: Final = 2048
-"""The memory of a row holds the attention of 16 heads over so many, in a few copies."""
-_STEP: Final = 32
-"""Tokens between two trials."""
+"""So many still fit a question to an agent, beside their text."""
 _USUAL_TOKENS: Final = 512
-"""So many need no trial."""
+"""So many are never shortened."""
+_TRIAL_TOKENS: Final = 16
+_SCORE_BYTES: Final = 20
+"""A score of the attention is held in up to five copies."""
 _SIDE: Final = 224
 
 
@@ -43,22 +44,28 @@ def try_row(model: "OnnxModel", length: int = 8) -> tuple[list[Tensor], Outcome]
     return feeds, outcome
 
 
-def find_longest(model: "OnnxModel", stated: int) -> int:
-    """Find how many of the stated tokens fit the work and the outputs of a row.
+def find_longest(model: "OnnxModel", stated: int, heads: int) -> int:
+    """Find how many of the stated tokens fit the limits of a row. heads: of its attention.
 
-    Attention makes both a polynomial of the second degree, which three short texts determine.
+    Attention makes the work a polynomial of the second degree, which three short texts determine.
+    Tensors that leave the processor's caches are charged up to twice as much.
     """
     if stated <= _USUAL_TOKENS or any(own.size for own in model.document.inputs):
         return stated
-    outcomes = [try_row(model, steps * _STEP)[1] for steps in (1, 2, 3)]
+    outcomes = [try_row(model, steps * _TRIAL_TOKENS)[1] for steps in (1, 2, 3)]
     works = [outcome.cost.work for outcome in outcomes]
     sizes = [sum(y.nbytes for y in outcome.outputs) for outcome in outcomes]
-    for length in range(min(stated, TOKENS_MAX), 4 * _STEP, -4 * _STEP):
-        steps = -(-length // _STEP)
-        work = _extend(works, steps)
-        if work + work // 8 <= COST_MAX.work and _extend(sizes, steps) <= OUTPUT_BYTES_MAX:
-            return length
-    return 4 * _STEP
+
+    def fits(length: int) -> bool:
+        steps = -(-length // _TRIAL_TOKENS)
+        return (
+            2 * _extend(works, steps) <= COST_MAX.work
+            and _extend(sizes, steps) <= OUTPUT_BYTES_MAX
+            and _SCORE_BYTES * heads * length**2 <= COST_MAX.memory_bytes
+        )
+
+    lengths = (min(stated, length) for length in range(TOKENS_MAX, _USUAL_TOKENS, -128))
+    return next(filter(fits, lengths), _USUAL_TOKENS)
 
 
 def _extend(values: list[int], place: int) -> int:
