@@ -2,7 +2,9 @@
 
 A thought begins with its opening mark, which is the answer's first token or ends the prompt. It
 ends with its closing mark, which is forced when the budget is spent. All after it is the text, and
-only that follows a grammar. The budget is that of llama.cpp (`common/reasoning-budget.cpp`).
+only that follows a grammar. The budget is that of llama.cpp (`common/reasoning-budget.cpp`), with
+two deviations: a line feed comes before the forced mark, as after every thought that the models
+have learned, and no second thought can begin.
 """
 
 import codecs
@@ -14,6 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from compute.answers.skills import COUNT, Json, malformed, read_number
+from compute.exact.quantize import Float64s
 
 if TYPE_CHECKING:
     from compute.pretrained.api import TextCoder, Thinking, ThoughtMarks
@@ -44,7 +47,7 @@ class _Phase(Enum):
 
 
 class GrowingThought:
-    """Follows the first tokens of one answer, until its text begins."""
+    """Follows the first tokens of one answer, until its text begins. It is a `Steering`."""
 
     def __init__(
         self,
@@ -60,6 +63,7 @@ class GrowingThought:
         self._label = "" if is_open else marks.label
         self._tokens: list[int] = []
         self._spent = self._spelled_bytes = self._gap_tokens = 0
+        self._ends_line = False
         self._characters = codecs.getincrementaldecoder("utf-8")("ignore")
         self.end = start
         """The place of the first token that belongs to the text, as far as it has followed."""
@@ -95,7 +99,18 @@ class GrowingThought:
         is_split = bool(self._characters.getstate()[0])
         has_label = self._spelled_bytes >= len(self._label)
         is_spent = self._spent >= self._budget + (_CHARACTER_TOKENS_MAX if is_split else 0)
-        return self._marks.closing if has_label and is_spent else None
+        if not (has_label and is_spent):
+            return None
+        line_feeds = [] if self._ends_line else _find_line_feeds(self._coder)
+        return min(line_feeds, key=self._coder.token_bytes, default=self._marks.closing)
+
+    def bar(self, logits: Float64s) -> Float64s:
+        """The logits without the marks of a thought, once that has ended."""
+        if not self.has_begun or self._phase is _Phase.INSIDE:
+            return logits
+        logits = logits.copy()
+        logits[[self._marks.opening, self._marks.closing]] = -np.inf
+        return logits
 
     def widen(self, allowed: NDArray[np.bool_]) -> NDArray[np.bool_]:
         """What may come next, if a grammar lets the text begin with these tokens."""
@@ -149,6 +164,7 @@ class GrowingThought:
             self._tokens.append(token)
             self._spent += self._spelled_bytes >= len(self._label)
             self._spelled_bytes += len(spelled)
+            self._ends_line = spelled.endswith(b"\n")
             self._characters.decode(spelled)
         return True
 

@@ -247,6 +247,8 @@ def _choose(answer: GrowingAnswer, logits: Float64s) -> int:
     if answer.grammar:
         allowed = answer.grammar.allowed
         logits = restrict(logits, thought.widen(allowed) if thought else allowed)
+    if thought:
+        logits = thought.bar(logits)
     return sampling.choose(sampling.adjust(logits, tokens), len(tokens))
 
 

@@ -217,8 +217,7 @@ class Assistant:
         asked = thinking if coder.thought_marks else None
         prompt = coder.encode_chat(messages, asked)
         thought = begin_thought(coder, prompt, asked)
-        force = thought.force if thought else None
-        chosen = self._speculator.generate(prompt, sampling, self._cache, tokens_max, force)
+        chosen = self._speculator.generate(prompt, sampling, self._cache, tokens_max, thought)
         with self._guarding():
             return self._read(prompt, sampling, asked, chosen, on_text, on_thought)
 
@@ -240,10 +239,9 @@ class Assistant:
         coder, tokens = self.pretrained.coder, answer.tokens
         prompt = coder.encode_chat(messages, answer.thinking)
         thought = begin_thought(coder, prompt, answer.thinking)
-        force = thought.force if thought else None
         with self._guarding():
             try:
-                chosen = repeat(self._decoder, prompt, tokens, answer.sampling, force)
+                chosen = repeat(self._decoder, prompt, tokens, answer.sampling, thought)
             except Invalid:
                 return False
         return answer == self._read(prompt, answer.sampling, answer.thinking, chosen)

@@ -115,12 +115,20 @@ def test_version_4_keeps_its_answers(tmp_path):
 def test_a_label_is_no_part_of_the_thought_or_of_its_budget(skills):
     said = "<|channel>thought\nab<channel|>4"
     assert parts(write(skills[CHANNEL], said, **ON)) == ("ab", "4", "stop")
-    bounded = write(skills[CHANNEL], said.replace("ab<channel|>", "ab"), reasoning_budget_tokens=1)
+    bounded = write(skills[CHANNEL], said.replace("b<channel|>", "??"), reasoning_budget_tokens=1)
     assert parts(bounded) == ("a", "4", "stop")
 
 
 def test_a_budget_waits_for_the_end_of_a_character(skills):
-    assert parts(write(skills[ALWAYS], "a€?b", reasoning_budget_tokens=2)) == ("a€", "b", "stop")
+    assert parts(write(skills[ALWAYS], "a€??b", reasoning_budget_tokens=2)) == ("a€", "b", "stop")
+
+
+def test_a_spent_budget_ends_the_line_and_allows_no_second_thought(skills):
+    tempted = {"reasoning_budget_tokens": 1, "logit_bias": [[260, 8], [261, 8]], "logprobs": 0}
+    output = write(skills[ALWAYS], **tempted)
+    assert "".join(own["token"] for own in output["logprobs"]) == "H\n</think>\ntrue"
+    tempted = {"reasoning_budget_tokens": 0, "logit_bias": [[260, 99], [261, 99]]}
+    assert parts(write(skills[ALWAYS], **tempted)) == ("", "true", "stop")
 
 
 def test_calls_begin_after_the_thought(skills):

@@ -12,7 +12,7 @@ from compute.answers.drafts.guarding import Clock, GuardedDrafter
 from compute.answers.drafts.pacing import Pacing
 from compute.exact.quantize import Float64s
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
-from compute.exact.transformer.sampling import ChosenToken, ForceToken, TokenSampling, choose_all
+from compute.exact.transformer.sampling import ChosenToken, Steering, TokenSampling, choose_all
 from p2p_aios.errors import Invalid
 
 if TYPE_CHECKING:
@@ -88,14 +88,14 @@ class Speculator:
         sampling: TokenSampling,
         cache: KeyValueCache,
         count: int,
-        force: ForceToken | None = None,
+        steering: Steering | None = None,
     ) -> Iterator[ChosenToken]:
         """Give what `sampling.generate` gives, but at most so many tokens. Raises as that."""
         sizes = self._decoder.architecture
         sizes.check_tokens(prompt, before=1)
         self.release(0)
         text = _LoneText(list(prompt), min(len(prompt) + count, sizes.context), sampling, cache)
-        for chosen in choose_all(self._follow(text), prompt, sampling, force):
+        for chosen in choose_all(self._follow(text), prompt, sampling, steering):
             text.tokens.append(chosen.token)
             yield chosen
 

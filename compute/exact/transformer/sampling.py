@@ -6,10 +6,10 @@ temperature, `top_p` comes after it: receipts depend on that.
 """
 
 import hashlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, fields
 from itertools import chain
-from typing import Final
+from typing import Final, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -33,8 +33,6 @@ SAMPLER_RANGES: Final[Mapping[str, tuple[float, float]]] = {
     "repeat_last_n": (0, 1 << 31),
 }
 """The least and the most of the numbers that version 5 of answers adds, in their types."""
-ForceToken = Callable[[Tokens], int | None]
-"""Gives the token that must follow these, if there is one."""
 _GREEDY_BELOW: Final = 1e-6
 _DRAW_BYTES: Final = 6
 _BLOCK_TOKENS: Final = 128
@@ -151,6 +149,16 @@ _ADDED_DEFAULTS: Final = {
 }
 
 
+class Steering(Protocol):
+    """Limits the choice of each token, before any sampler."""
+
+    def force(self, tokens: Tokens) -> int | None:
+        """The token that must follow these, if there is one."""
+
+    def bar(self, logits: Float64s) -> Float64s:
+        """The logits without the tokens that must not follow those which `force` has got."""
+
+
 @dataclass(frozen=True, slots=True)
 class ChosenToken:
     token: int
@@ -176,7 +184,7 @@ def repeat(
     prompt: Tokens,
     answer: Tokens,
     sampling: TokenSampling,
-    force: ForceToken | None = None,
+    steering: Steering | None = None,
 ) -> list[ChosenToken]:
     """What `generate` chooses at each place of the answer, from one pass over all tokens.
 
@@ -185,21 +193,22 @@ def repeat(
     decoder.architecture.check_tokens(prompt)
     decoder.architecture.check_tokens(answer, before=len(prompt))
     logits = chain.from_iterable(decoder.logits([*prompt, *answer[:-1]], len(prompt) - 1))
-    return list(choose_all(logits, prompt, sampling, force))
+    return list(choose_all(logits, prompt, sampling, steering))
 
 
 def choose_all(
     logits: Iterator[Float64s],
     prompt: Tokens,
     sampling: TokenSampling,
-    force: ForceToken | None = None,
+    steering: Steering | None = None,
 ) -> Iterator[ChosenToken]:
     """Choose each token after the prompt from its logits, which are taken only when due."""
     trail, tokens = hashlib.sha256(), list(prompt)
     for row in logits:
         trail.update(canonical(row))
-        if (token := force(tokens) if force else None) is None:
-            token = sampling.choose(sampling.adjust(row, tokens), len(tokens))
+        if (token := steering.force(tokens) if steering else None) is None:
+            open_row = steering.bar(row) if steering else row
+            token = sampling.choose(sampling.adjust(open_row, tokens), len(tokens))
         tokens.append(token)
         yield ChosenToken(token, trail.digest())
 
