@@ -98,8 +98,8 @@ def _read_header(path: Path) -> tuple[int, dict[str, Any]]:
 def _decoder_name(renamed: Mapping[str, str], stored: str) -> str:
     """What a plan calls a tensor. A model that also reads images has its decoder under a prefix."""
     name = _WRAPPED.sub(lambda match: match[1] or "model.", stored)
-    for old, new in renamed.items():
-        name = name.replace(old, new)
+    for pattern, new in renamed.items():
+        name = re.sub(pattern, new, name)
     return f"{name}.weight" if name.endswith("_proj") else name  # Stacked experts are no modules.
 
 

@@ -24,6 +24,8 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from tests.cli.conftest import home as home
 from tests.cli.conftest import run as run
+from tests.compute.pretrained.decoders import CONFIGS
+from tests.compute.pretrained.gguf_decoders import write_decoder
 from tests.compute.pretrained.gguf_models import LLAMA, QWEN2, publish, write_gguf
 from tests.compute.pretrained.test_hub import hub as hub
 from tests.compute.pretrained.tiny import write_pretrained
@@ -153,6 +155,26 @@ async def test_each_protocol_gives_a_true_receipt():
     assert answers[0]["choices"][0]["message"]["content"] == "7"
     for answer in answers:
         check_true(parse_receipt(answer))
+
+
+@pytest.mark.parametrize(("model", "version"), [("later", 4), ("later.gguf", 5)])
+def test_a_later_architecture_gives_true_receipts_to_callers_that_know_it(
+    run, serve, model, version
+):
+    write_pretrained(Path("later"), CONFIGS["qwen35moe"])
+    write_decoder(Path("later.gguf"), "qwen35moe", "Q8_0")
+    with serve(f"./{model}") as url, httpx.Client(base_url=url, timeout=None) as http:
+        receipt = ask(run, url, "later")
+        released = {"aios-arithmetic": "3", "aios-answers": "4"}
+        assert (
+            "update AIOS"
+            in http.post("agents/later", json={"arguments": CHAT}, headers=released).text
+        )
+        assert http.post("v1/chat/completions", json=CHAT | {"model": "later"}).status_code == 200
+    assert receipt.claim.arithmetic == version
+    assert verify(run, receipt, "--recompute", "--model", model)[0] == 0
+    older = signed_again(receipt, arithmetic=version - 2)
+    assert "cannot run this model" in verify(run, older, "--recompute", "--model", model)[1]
 
 
 def test_an_old_caller_is_refused_only_by_the_gguf_agent(serve):

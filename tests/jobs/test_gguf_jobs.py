@@ -34,8 +34,11 @@ from p2p_aios.units import ZERO_HASH
 from tests.compute.batch.local_runs import chat_line, write_chats
 from tests.compute.fitting.neural_cases import forge, last_state, plan_case, settings_of
 from tests.compute.pretrained import tuning
+from tests.compute.pretrained.decoders import CONFIGS
+from tests.compute.pretrained.gguf_decoders import write_decoder
 from tests.compute.pretrained.gguf_models import LLAMA, QWEN3, publish, write_gguf
 from tests.compute.pretrained.test_hub import Hub, serving
+from tests.compute.pretrained.tiny import write_pretrained
 from tests.hub.test_answers import repeated
 from tests.hub.thinkers import SWITCHED, write_thinker
 from tests.jobs.buying import account, alice, check_run, refusal, wait_until
@@ -62,6 +65,8 @@ def net(tmp_path_factory):
     publish(hub := Hub(root / "source"), QWEN3 | {"max_position_embeddings": 2048})
     allowed = write_gguf(root / "theirs" / "tiny.gguf"), root / "decoder", "owner/*"
     allowed += (write_thinker(root / "thinker", SWITCHED),)
+    allowed += (write_decoder(root / "recurrent.gguf", "qwen35moe", "Q4_1"),)
+    write_pretrained(root / "granite", CONFIGS["granitemoe"])
     with (
         serving(hub, "127.0.0.1") as url,
         serving(hub, "127.0.0.2") as hub.storage_url,
@@ -141,6 +146,20 @@ def test_thoughts_and_samplers_are_audited_and_travel_in_secret(net, aios):
     Purchase(net, "closed.jsonl", ("chat", "think.jsonl", "thinker")).finish(terms_for())
     assert Path("closed.jsonl").read_text() == Path("open.jsonl").read_text()
     assert Path("open.jsonl").read_text().count('"reasoning_content": "Hm"') == 2
+
+
+@pytest.mark.parametrize(
+    ("model", "engine"), [("recurrent.gguf", ("gguf", 5)), ("granite", ("folder", 4))]
+)
+def test_a_later_architecture_is_audited_and_travels_in_secret(net, aios, model, engine):
+    command, before = (*CHAT[:-1], model), account(net)
+    public, secret = f"open-{engine[0]}.jsonl", f"closed-{engine[0]}.jsonl"
+    check_run(net, aios, command, aios(*command, "-o", public, "--yes"), before)
+    used = read_record(public).spec.engine
+    assert (used.format, used.format_version) == engine
+    assert aios("verify", "job", public, "--all")["unaudited_parts"] == 0
+    aios(*command, "-o", secret, "--confidential", "--yes")
+    assert Path(secret).read_text() == Path(public).read_text()
 
 
 def test_a_file_that_nobody_has_allowed_costs_nothing(net, aios):

@@ -33,7 +33,7 @@ class Design:
     gguf_names: Mapping[str, str] = field(default_factory=dict)
     """What GGUF calls a layer's tensors, where that differs from the other architectures."""
     renamed: Mapping[str, str] = field(default_factory=dict)
-    """Parts of tensors' names in safetensors files, and what stands for them in the plan."""
+    """Patterns in the tensors' names of safetensors files, and what the plan has for each."""
     unused: Callable[[Architecture], Iterable[str]] = lambda _: ()
     """Lists how the names of tensors begin that a GGUF file may have beyond those of the plan."""
     has_paired_rows: bool = False

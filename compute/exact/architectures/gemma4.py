@@ -120,6 +120,6 @@ GEMMA4: Final = Design(
         "router.scale": "ffn_gate_inp.scale",
         "router.per_expert_scale": "ffn_down_exps.scale",
     },
-    renamed={".experts.": ".mlp.experts.", ".router.proj.": ".mlp.gate."},
+    renamed={r"(?<=\d)\.experts": ".mlp.experts", r"router\.proj": "mlp.gate"},
     unused=list_unused,
 )

@@ -54,6 +54,7 @@ class TransformerPart(StrEnum):
     GGUF = "gguf"
     GGUF_LARGE = "gguf-large"
     GGUF_TYPES = "gguf-types"
+    GGUF_EXPERTS = "gguf-experts"
 
 
 class ImagesPart(StrEnum):

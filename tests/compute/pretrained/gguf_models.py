@@ -46,26 +46,34 @@ class _Writer(gguf.GGUFWriter):
 
 
 def write_gguf(
-    path: Path, config=LLAMA, kind="Q8_0", *, metadata=None, tensors=None, kinds=None, split=0
+    path: Path,
+    config=LLAMA,
+    kind="Q8_0",
+    *,
+    metadata=None,
+    tensors=None,
+    kinds=None,
+    split=0,
+    converted=None,
 ) -> Path:
     """Write the model that `tiny.write_pretrained` writes for this config. Gives its first file.
 
     kind: the type of all matrices. kinds: that of single tensors.
     metadata, tensors: added or replaced, by their names in GGUF. None removes one.
-    split: the most tensors in one file.
+    split: the most tensors in one file. converted: all tensors, for other architectures.
     """
     with TemporaryDirectory() as folder:
         Path(folder, "config.json").write_text(json.dumps(config))
         sizes = read_config(Path(folder, "config.json"))
     path.parent.mkdir(parents=True, exist_ok=True)
-    writer = _Writer(path, config["model_type"], split_max_tensors=split)
+    writer = _Writer(path, sizes.design.name, split_max_tensors=split)
     _add_sizes(writer, sizes, config["max_position_embeddings"])
     _add_tokenizer(writer)
     for key, value in (metadata or {}).items():
         writer.kv_data[0].pop(key, None)
         if value is not None:
             writer.add_key_value(key, value, GGUFValueType.get_type(value))
-    for name, weights in (_convert(sizes) | (tensors or {})).items():
+    for name, weights in ((converted or _convert(sizes)) | (tensors or {})).items():
         if weights is not None:
             own = GGMLQuantizationType[(kinds or {}).get(name, kind if weights.ndim > 1 else "F32")]
             writer.add_tensor(name, _quantize(weights, own), raw_dtype=own)

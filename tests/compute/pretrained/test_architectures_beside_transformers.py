@@ -40,7 +40,9 @@ def make_model(name):
     scalars = {key: own for key, own in model.named_buffers() if key.endswith("layer_scalar")}
     with torch.no_grad():
         for key, weights in (dict(model.named_parameters()) | scalars).items():
-            if weights.ndim == 1:
+            if key.endswith("A_log"):  # With its usual start, a state would hardly remember.
+                weights.uniform_(-6, 0)
+            elif weights.ndim == 1:
                 weights += 0.2 * torch.randn_like(weights)
             elif "embed" not in key:
                 weights.normal_(std=1.5 * weights.shape[-1] ** -0.5)

@@ -25,6 +25,7 @@ from compute.sdk import pretrained as sdk
 from compute.sdk.agents import HubClient
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import ModelQuestion, Skill
+from tests.compute.pretrained.gguf_decoders import write_decoder
 from tests.compute.pretrained.gguf_models import LLAMA, write_gguf
 from tests.compute.pretrained.tool_models import CITY, TAGGED, TOOLS, open_chat
 from tests.compute.pretrained.tuning import chat
@@ -46,7 +47,9 @@ def models(tmp_path_factory):
     root = tmp_path_factory.mktemp("drafted")
     folder = open_chat(root / "folder", TAGGED, max_position_embeddings=CONTEXT).pretrained
     file = write_gguf(root / "tiny.gguf", LLAMA | {"max_position_embeddings": CONTEXT})
-    return {1: folder, 2: folder, 3: open_base(str(file))}
+    shorter = {"qwen35moe.context_length": CONTEXT}
+    recurrent = write_decoder(root / "recurrent.gguf", "qwen35moe", "Q8_0", shorter)
+    return {1: folder, 2: folder, 3: open_base(str(file)), 5: open_base(str(recurrent))}
 
 
 @pytest.fixture(autouse=True)
@@ -137,7 +140,7 @@ def converse(engine, questions, seed=0):
 
 
 @pytest.mark.parametrize("seed", range(4))
-@pytest.mark.parametrize("arithmetic", [1, 2, 3])
+@pytest.mark.parametrize("arithmetic", [1, 2, 3, 5])
 def test_hostile_drafts_change_no_answer(models, use, monkeypatch, arithmetic, seed):
     model, rng = models[arithmetic], random.Random(10 * arithmetic + seed)
     questions = [draw_question(rng) for _ in range(12)] * 2
@@ -174,7 +177,7 @@ def test_hostile_drafts_change_no_thought_and_no_sampler(
     assert sdk.Assistant(model).answer(chat("ab"), **asked) == said
 
 
-@pytest.mark.parametrize("arithmetic", [1, 2, 3])
+@pytest.mark.parametrize("arithmetic", [1, 2, 3, 5])
 def test_hostile_drafts_change_no_digest_of_logits(models, use, arithmetic):
     model, messages = models[arithmetic], chat("ab")
     decoder = model.load(Decoder, arithmetic)

@@ -42,12 +42,20 @@ _KEYS: Final = {
     "bos_token_id": "bos_token_id",
     "eos_token_id": "eos_token_id",
 }
+_GRANITE_KEYS: Final = {
+    "num_local_experts": "expert_count",
+    "num_experts_per_tok": "expert_used_count",
+    "attention_multiplier": "attention_scale",
+    "embedding_multiplier": "embedding_scale",
+    "residual_multiplier": "residual_scale",
+    "logits_scaling": "logit_scale",
+}
 _RANDOM_FACTORS: Final = {"Q4_K": (1e-4, 7.5e-4), "Q6_K": (2e-5,)}
 """They give random blocks the size of real weights, about ±0.03."""
 
 
 def quantized_file(model: Pretrained, report: Report, mix: str = "Q4_K_M") -> Path:
-    """A SmolLM2 that llama.cpp has quantized. mix: as `llama-quantize` names it."""
+    """A SmolLM2 or a Granite that llama.cpp has quantized. mix: as `llama-quantize` names it."""
     path = _folder() / f"{model.base.id.hex()[:16]}-{mix.lower()}.gguf"
     if not path.exists():
         report(f"quantizing, only this once: {path}")
@@ -68,7 +76,7 @@ def random_file(model: Pretrained, report: Report) -> Path:
 
 
 def convert(folder: Path, path: Path) -> None:
-    """Write a SmolLM2 as a GGUF file in bfloat16."""
+    """Write a SmolLM2, or a Granite with experts, as a GGUF file in bfloat16."""
     config = _read_config(folder)
     _write(path, folder, config, _real_tensors(folder, config))
 
@@ -92,10 +100,11 @@ def _read_config(folder: Path) -> dict[str, Any]:
 
 def _write(path: Path, folder: Path, config: Mapping[str, Any], tensors: Iterable[_Tensor]) -> None:
     gguf = import_peer("gguf")
-    writer = gguf.GGUFWriter(path, "llama")
-    for key, name in _KEYS.items():
+    writer, is_llama = gguf.GGUFWriter(path, config["model_type"]), config["model_type"] == "llama"
+    for key, name in (_KEYS if is_llama else _KEYS | _GRANITE_KEYS).items():
         getattr(writer, f"add_{name}")(config[key])
     _add_tokenizer(writer, folder, config["vocab_size"])
+    writer.add_tokenizer_pre("smollm" if is_llama else "refact")
     for name, values, kind in tensors:
         writer.add_tensor(name, values.view(np.uint8), raw_dtype=gguf.GGMLQuantizationType[kind])
     writer.write_header_to_file()
@@ -113,7 +122,6 @@ def _add_tokenizer(writer: Any, folder: Path, vocabulary: int) -> None:
     for added in tokenizer["added_tokens"]:
         tokens[added["id"]] = added["content"], kinds.CONTROL
     writer.add_tokenizer_model("gpt2")
-    writer.add_tokenizer_pre("smollm")
     writer.add_token_list([name for name, _ in tokens])
     writer.add_token_types([kind.value for _, kind in tokens])
     merges = tokenizer["model"]["merges"]
@@ -124,15 +132,19 @@ def _add_tokenizer(writer: Any, folder: Path, vocabulary: int) -> None:
 
 def _real_tensors(folder: Path, config: Mapping[str, Any]) -> Iterator[_Tensor]:
     gguf = import_peer("gguf")
-    names = gguf.get_tensor_name_map(gguf.MODEL_ARCH.LLAMA, config["num_hidden_layers"])
+    names = gguf.get_tensor_name_map(gguf.MODEL_ARCH.GRANITE_MOE, config["num_hidden_layers"])
     half = config["hidden_size"] // config["num_attention_heads"] // 2
     with safe_open(folder / "model.safetensors", "numpy") as file:
         for old in sorted(file.keys()):
             name, values = names.get_name(old, (".weight",)), file.get_tensor(old)
+            if "input_linear" in old:  # The gates of all experts, and what passes them.
+                for part, own in zip(("gate", "up"), np.split(values, 2, axis=1), strict=True):
+                    yield f"blk.{old.split('.')[2]}.ffn_{part}_exps.weight", own.copy(), "BF16"
+                continue
             if "q_proj" in old or "k_proj" in old:  # GGUF has the rows of a rotation side by side.
                 halves = values.reshape(-1, 2, half, values.shape[1])
                 values = halves.swapaxes(1, 2).reshape(values.shape)
-            if values.ndim == 1:
+            if values.ndim == 1 or "router" in old:
                 yield name, values.astype(np.float32), "F32"
             else:
                 yield name, values.astype(ml_dtypes.bfloat16, copy=False), "BF16"

@@ -34,6 +34,7 @@ from testnet.lab.bench.usage import peak_memory_mb, private_memory_mb
 
 MODEL: Final = "HuggingFaceTB/SmolLM2-1.7B-Instruct"
 SMALL_MODEL: Final = "HuggingFaceTB/SmolLM2-135M-Instruct"
+EXPERTS_MODEL: Final = "ibm-granite/granite-3.1-1b-a400m-instruct"
 CONTEXT: Final = 256
 """llama.cpp rounds a chat's cache up to a multiple of this, so both sides hold equally much."""
 LONG_CONTEXT: Final = 4096
@@ -119,11 +120,7 @@ def measure_usual(texts: Sequence[str], report: Report) -> Measured:
     with _open_sides(small, CHATS, CONTEXT, _ATTENTIONS) as sides:
         _compare_threads(table, "135m_", sides, prompt)
         small_hashes = _hash_batches(sides[OURS], prompt)
-    for name, variables in KERNELS.items():
-        if name == "generic" or "uses_avx512" in table.figures:
-            report(f"hashing with {name} kernels, which may have to be compiled")
-            with open_contender(small, 1, CONTEXT, variables=variables) as other:
-                small_hashes.append(other.ask("hash", prompt, len(prompt)))
+    small_hashes += _hash_kernels(table, small, prompt)
     table.figures["gguf_hash_settings"] = len(small_hashes)
     table.figures["gguf_distinct_hashes"] = max(len(set(hashes)), len(set(small_hashes)))
     figures, peers = measure_drafts(path, small, DRAFT_PEERS, report)
@@ -159,6 +156,24 @@ def measure_types(texts: Sequence[str], report: Report) -> Measured:
                 _compare_quality(table, f"{mix.lower()}_", sides, tokens, expected)
     with _open_sides(paths[TIMED_MIX], 1, CONTEXT, list(PEERS)) as sides:
         _compare_speeds(table, f"{TIMED_MIX.lower()}_", sides, tokens[:CONTEXT], (1,))
+    return table.figures, table.peers
+
+
+def measure_experts(texts: Sequence[str], report: Report) -> Measured:
+    """The part `gguf-experts`: speed, quality and hashes of a mixture of experts."""
+    table, model = _begin(report), open_pretrained(EXPERTS_MODEL)
+    path = quantized_file(model, report)
+    tokens = _read_tokens(path, texts, PASSAGES * CONTEXT)
+    _compile(path, report)
+    with _open_sides(path, CHATS, CONTEXT, list(PEERS)) as sides:
+        _compare_speeds(table, "experts_", sides, tokens[:CONTEXT], (1, CHATS))
+        some = {name: sides[name] for name in (OURS, *_ATTENTIONS)}
+        _compare_threads(table, "experts_", some, tokens[:SHORT_PROMPT])
+        expected = _score_float32(table, model.folder, tokens)
+        _compare_quality(table, "experts_", some, tokens, expected)
+        hashes = _hash_batches(sides[OURS], tokens[:SHORT_PROMPT])
+    hashes += _hash_kernels(table, path, tokens[:SHORT_PROMPT])
+    table.figures["gguf_experts_distinct_hashes"] = len(set(hashes))
     return table.figures, table.peers
 
 
@@ -317,6 +332,15 @@ def _hash_batches(side: Contender, prompt: Sequence[int]) -> list[str]:
         side.ask("threads", threads)
         hashes.append(side.ask("hash", prompt, piece, chats))
     return hashes
+
+
+def _hash_kernels(table: Comparison, path: Path, prompt: Sequence[int]) -> Iterator[str]:
+    """The same hash, with the code for lesser processors."""
+    for name, variables in KERNELS.items():
+        if name == "generic" or "uses_avx512" in table.figures:
+            table.report(f"hashing with {name} kernels, which may have to be compiled")
+            with open_contender(path, 1, CONTEXT, variables=variables) as other:
+                yield other.ask("hash", prompt, len(prompt))
 
 
 def _fill(table: Comparison, sides: _Sides, tokens: Sequence[int]) -> None:

@@ -4,7 +4,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from testnet.lab.bench import Measured, TransformerPart
-from testnet.lab.bench.gguf.parts import measure_large, measure_types, measure_usual
+from testnet.lab.bench.gguf.parts import (
+    measure_experts,
+    measure_large,
+    measure_types,
+    measure_usual,
+)
 from testnet.lab.bench.learning import transformer
 
 
@@ -24,6 +29,7 @@ def measure(
         TransformerPart.GGUF: measure_usual,
         TransformerPart.GGUF_LARGE: measure_large,
         TransformerPart.GGUF_TYPES: measure_types,
+        TransformerPart.GGUF_EXPERTS: measure_experts,
     }
     for name, work in works.items():
         if name in part:
