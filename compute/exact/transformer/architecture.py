@@ -153,6 +153,16 @@ class Architecture:
         return self.details
 
     @property
+    def has_head_bias(self) -> bool:
+        """Whether queries, keys and values have a bias."""
+        return not self.is_decoder or any(name.endswith("q_proj.bias") for name in self.plan.shapes)
+
+    @property
+    def has_head_norms(self) -> bool:
+        """Whether each head of queries and keys gets an RMS norm."""
+        return self.is_decoder and any(name.endswith("q_norm.weight") for name in self.plan.shapes)
+
+    @property
     def has_relative_bias(self) -> bool:
         """Whether the scores of attention get a bias for the distance of their tokens."""
         return self.variant == "mpnet"
