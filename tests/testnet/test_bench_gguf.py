@@ -18,10 +18,12 @@ from testnet.lab.bench.gguf.draft_orders import AnswerOrder, PeerDrafts
 from testnet.lab.bench.gguf.draft_peer import PeerWriter
 from testnet.lab.bench.gguf.peer import PeerSettings, check_instructions
 from testnet.lab.bench.learning.transformer_parts import measure
+from tests.compute.pretrained.decoders import CONFIGS
 from tests.compute.pretrained.tiny import LLAMA, START, write_pretrained
 
 CONFIG = LLAMA | {"bos_token_id": START, "rope_theta": 1e4, "rms_norm_eps": 1e-5}
 CONFIG |= {"hidden_size": 256, "intermediate_size": 256, "max_position_embeddings": 1024}
+GRANITE = {"model_type": "granitemoe"}
 TOKENS = list(range(40, 60))
 
 
@@ -100,6 +102,27 @@ def test_drafts_leave_the_greedy_answer_of_llama_cpp_as_it_is(model):
     assert [answer.steps for answer in answers[:3]] == [12, 3, 12]
     ended = writer.write(replace(order, stops=frozenset(answers[0].tokens[1:2])), PeerDrafts(3))
     assert ended.tokens in (answers[0].tokens[:1], answers[0].tokens[:2])
+
+
+@pytest.mark.slow
+def test_a_mixture_of_experts_runs_beside_llama_cpp(model, monkeypatch, tmp_path):
+    pytest.importorskip("llama_cpp")
+    folder = write_model(tmp_path / "granite", CONFIGS["granitemoe"] | CONFIG | GRANITE)
+    tensors = load_file(folder / "model.safetensors")
+    for layer in range(CONFIG["num_hidden_layers"]):  # Granite's files stack their experts.
+        old, new = (f"model.layers.{layer}.{name}" for name in ("mlp", "block_sparse_moe"))
+        tensors[f"{new}.router.layer.weight"] = tensors.pop(f"{old}.gate.weight")
+        for name, parts_of in (("input", ("gate", "up")), ("output", ("down",))):
+            rows = [f"{old}.experts.{n}.{part}_proj.weight" for n in range(6) for part in parts_of]
+            stacked = np.concatenate(list(map(tensors.pop, rows)))
+            tensors[f"{new}.{name}_linear.weight"] = stacked.reshape(6, -1, 256)
+    save_file(tensors, folder / "model.safetensors")
+    for name, value in {"EXPERTS_MODEL": folder, "TURNS": 1, "KERNELS": {}}.items():
+        monkeypatch.setattr(parts, name, value)
+    figures, _ = measure(part=[TransformerPart.GGUF_EXPERTS])
+    assert figures["gguf_experts_distinct_hashes"] == 1
+    assert 0.8 < figures["gguf_experts_kl_ratio"] < 1.25
+    assert figures["gguf_experts_prefill_ratio"] > 0 < figures["gguf_experts_decode_ratio"]
 
 
 @pytest.mark.slow
