@@ -105,7 +105,8 @@ def test_drafts_leave_the_greedy_answer_of_llama_cpp_as_it_is(model):
 
 
 @pytest.mark.slow
-def test_a_mixture_of_experts_runs_beside_llama_cpp(model, monkeypatch, tmp_path):
+@pytest.mark.usefixtures("model")
+def test_a_mixture_of_experts_runs_beside_llama_cpp(monkeypatch, tmp_path):
     pytest.importorskip("llama_cpp")
     folder = write_model(tmp_path / "granite", CONFIGS["granitemoe"] | CONFIG | GRANITE)
     tensors = load_file(folder / "model.safetensors")

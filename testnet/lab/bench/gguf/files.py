@@ -139,7 +139,8 @@ def _real_tensors(folder: Path, config: Mapping[str, Any]) -> Iterator[_Tensor]:
             name, values = names.get_name(old, (".weight",)), file.get_tensor(old)
             if "input_linear" in old:  # The gates of all experts, and what passes them.
                 for part, own in zip(("gate", "up"), np.split(values, 2, axis=1), strict=True):
-                    yield f"blk.{old.split('.')[2]}.ffn_{part}_exps.weight", own.copy(), "BF16"
+                    name = f"blk.{old.split('.')[2]}.ffn_{part}_exps.weight"
+                    yield name, own.astype(ml_dtypes.bfloat16), "BF16"
                 continue
             if "q_proj" in old or "k_proj" in old:  # GGUF has the rows of a rotation side by side.
                 halves = values.reshape(-1, 2, half, values.shape[1])
