@@ -83,8 +83,11 @@ def only(place):
 
 
 def scramble(path):
-    """Change many weights, as a failing disk would: the file's size and times stay."""
-    for offset in range(2, path.stat().st_size // 2, 256):
+    """Change many weights, as a failing disk would: the file's size and times stay.
+
+    It hits the high byte of a third of the factors, so the answer changes in any layout.
+    """
+    for offset in range(1, path.stat().st_size // 2, 6):
         flip(path, offset, is_silent=True)
 
 
