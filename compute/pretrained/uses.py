@@ -5,6 +5,7 @@ So each can be the `check` of `open_pretrained`, which refuses a model before it
 
 from typing import Final
 
+from compute.exact.architectures import design_of
 from compute.pretrained.alternatives import FOR_SKILL, nearest_to, suggesting
 from compute.pretrained.embedding import check_cross_encoder, embedding_rule
 from compute.pretrained.model import Pretrained
@@ -79,7 +80,7 @@ def check_trainable(pretrained: Pretrained) -> None:
     sizes = None if pretrained.takes_images else pretrained.architecture
     if sizes and sizes.is_decoder and not sizes.is_trainable:
         why = f"the architecture {sizes.variant} cannot be fine-tuned"
-        if sizes.design.is_trainable:
+        if design_of(sizes).is_trainable:
             why = "a model with YaRN or linear scaling of its positions cannot be fine-tuned"
         raise Invalid("pretrained_misfit", f"{why}; it only writes text")
 

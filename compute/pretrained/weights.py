@@ -10,6 +10,7 @@ from typing import Any, Final
 import numpy as np
 import safetensors
 
+from compute.exact.architectures import design_of
 from compute.exact.transformer.architecture import Architecture, unsupported
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.exact.transformer.tensor_names import encoder_name
@@ -46,7 +47,7 @@ def find_tensors(
         rename = partial(re.sub, rf"^{architecture.model_type}\.", "")
     elif architecture.is_decoder:
         is_tied = not architecture.has_own_output
-        rename = partial(_decoder_name, architecture.design.renamed)
+        rename = partial(_decoder_name, design_of(architecture).renamed)
     wanted = shapes | ({_OUTPUT: shapes[_WORDS]} if is_tied else {})
     forms = list_forms(wanted)
     for path in files:

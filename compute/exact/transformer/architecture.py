@@ -1,10 +1,11 @@
 """The sizes of a transformer, their limits, and its tensors."""
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from math import prod
-from typing import TYPE_CHECKING, Final, Literal, TypeVar
+from pkgutil import resolve_name
+from typing import Final, Literal, TypeVar
 
 from compute.exact.transformer import (
     EXTENDED_GGUF_VERSION,
@@ -13,10 +14,6 @@ from compute.exact.transformer import (
     GGUF_VERSIONS,
 )
 from p2p_aios.errors import Invalid
-
-if TYPE_CHECKING:
-    from compute.exact.architectures.design import Design
-    from compute.exact.transformer.plan import Plan
 
 TERMS_MAX: Final = 1 << 13
 """Largest width and context. In version 1, so many products have an exact sum."""
@@ -86,6 +83,20 @@ class Rope:
 
 
 @dataclass(frozen=True, slots=True)
+class Outline:
+    """What follows from a decoder's `Plan` and `Design`, which explain these fields."""
+
+    shapes: Mapping[str, tuple[int, ...]]
+    parameters: int
+    idle_parameters: int
+    token_bytes: int
+    state_size: int
+    is_extended: bool
+    is_trainable: bool
+    needs_naming: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Architecture:
     """Raises Invalid(`pretrained_unsupported`) for sizes that the exact pass does not cover."""
 
@@ -137,16 +148,9 @@ class Architecture:
         return self.rope is not None
 
     @property
-    def design(self) -> "Design":
-        """Of a decoder."""
-        from compute.exact.architectures import DESIGNS  # Their files import this one.
-
-        return DESIGNS[self.variant or "llama"]
-
-    @property
-    def plan(self) -> "Plan":
+    def outline(self) -> Outline:
         """Of a decoder. Raises Invalid(`pretrained_unsupported`)."""
-        return _make_plan(self)
+        return _find_outline(self)
 
     def details_as(self, kind: type[_T]) -> _T:
         assert isinstance(self.details, kind)
@@ -155,12 +159,16 @@ class Architecture:
     @property
     def has_head_bias(self) -> bool:
         """Whether queries, keys and values have a bias."""
-        return not self.is_decoder or any(name.endswith("q_proj.bias") for name in self.plan.shapes)
+        return not self.is_decoder or any(
+            name.endswith("q_proj.bias") for name in self.outline.shapes
+        )
 
     @property
     def has_head_norms(self) -> bool:
         """Whether each head of queries and keys gets an RMS norm."""
-        return self.is_decoder and any(name.endswith("q_norm.weight") for name in self.plan.shapes)
+        return self.is_decoder and any(
+            name.endswith("q_norm.weight") for name in self.outline.shapes
+        )
 
     @property
     def has_relative_bias(self) -> bool:
@@ -175,7 +183,7 @@ class Architecture:
     @property
     def oldest_arithmetic(self) -> int:
         """The first version of the exact pass that runs it."""
-        is_extended = self.is_decoder and (self.plan.is_extended or self.has_later_types)
+        is_extended = self.is_decoder and (self.outline.is_extended or self.has_later_types)
         if self.is_gguf:
             return EXTENDED_GGUF_VERSION if is_extended else GGUF_VERSION
         return EXTENDED_VERSION if is_extended else oldest_arithmetic_of(self.variant)
@@ -183,32 +191,32 @@ class Architecture:
     @property
     def token_bytes(self) -> int:
         """What a token takes in a decoder's cache, since version 2."""
-        return self.plan.cache_layout.token_bytes
+        return self.outline.token_bytes
 
     @property
     def parameters(self) -> int:
         if self.is_decoder:
-            return self.plan.parameters
+            return self.outline.parameters
         return sum(map(prod, self.shapes().values()))
 
     @property
     def idle_parameters(self) -> int:
         """Those that one token does not need. Prices count only the others."""
-        return self.plan.idle_parameters if self.is_decoder else 0
+        return self.outline.idle_parameters if self.is_decoder else 0
 
     @property
     def is_trainable(self) -> bool:
         """Whether a fine-tuning can follow its operations, if it comes from safetensors."""
-        return not self.is_decoder or (self.design.is_trainable and not self.plan.is_extended)
+        return not self.is_decoder or self.outline.is_trainable
 
     @property
     def needs_naming(self) -> bool:
         """As in `Design`."""
-        return self.is_decoder and self.design.needs_naming
+        return self.is_decoder and self.outline.needs_naming
 
     def shapes(self) -> dict[str, tuple[int, ...]]:
         """The tensors, by their names in `BertModel` of transformers, or in a decoder's plan."""
-        return dict(self.plan.shapes) if self.is_decoder else self._bert_shapes()
+        return dict(self.outline.shapes) if self.is_decoder else self._bert_shapes()
 
     def check_version(self, arithmetic: int) -> None:
         """Raises Invalid(`pretrained_unsupported`) if that version of the exact pass lacks it."""
@@ -279,8 +287,10 @@ def oldest_arithmetic_of(model_type: str) -> int:
 
 
 @lru_cache(maxsize=16)
-def _make_plan(sizes: Architecture) -> "Plan":
-    return sizes.design.make_plan(sizes)
+def _find_outline(sizes: Architecture) -> Outline:
+    """The files of the architectures build on this one, so they are named by their path."""
+    outline: Outline = resolve_name("compute.exact.architectures:make_outline")(sizes)
+    return outline
 
 
 def check_range(name: str, value: float, lowest: float, highest: float) -> None:

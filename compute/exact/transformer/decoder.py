@@ -153,7 +153,7 @@ class Decoder:
     def __init__(self, network: DecoderNetwork, guard: WeightGuard | None = None) -> None:
         self.network, self.architecture = network, network.architecture
         self.token_bytes, self._guard = network.token_bytes, guard
-        self.state_bytes = 4 * STATES_MAX * self.architecture.plan.cache_layout.state_size
+        self.state_bytes = 4 * STATES_MAX * self.architecture.outline.state_size
         """What a cache takes at most for recurrent layers, however short its text is."""
 
     def __getstate__(self) -> dict[str, object]:

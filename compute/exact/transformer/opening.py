@@ -61,7 +61,7 @@ def open_decoder(
     network = PlannedNetwork(sizes, tensors, kernels, has_steps, choose_layout, arranged)
     if arithmetic in GGUF_VERSIONS:
         check_gguf_types(network.type_names)
-    if sizes.plan.is_extended and kernels is not reference:
+    if sizes.outline.is_extended and kernels is not reference:
         check_operations(sizes.is_gguf)
     return network
 

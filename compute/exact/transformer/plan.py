@@ -6,7 +6,7 @@ of a token, and the oldest version of the exact pass that runs it. `planned` run
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import partial
 from math import prod
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 
@@ -101,11 +101,6 @@ class Plan:
     def cache_layout(self) -> CacheLayout:
         type_name = "F16" if self.sizes.is_gguf else "F32"
         return CacheLayout(tuple(self._cached), type_name, self._state_size)
-
-    @cached_property
-    def parameters(self) -> int:
-        """Ask only when the plan is whole."""
-        return sum(map(prod, self.shapes.values()))
 
     def declare(self, shapes: Shapes, read: Callable[["FrozenReader"], _T]) -> Weight[_T]:
         """Ask for these tensors, and say what to make of them."""

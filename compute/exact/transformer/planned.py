@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
 import numpy as np
 
+from compute.exact.architectures import plan_of
 from compute.exact.float32.decoding import DecoderOperations, DecoderTape
 from compute.exact.float32.kernels import Kernels
 from compute.exact.float32.tape import Node, Tape
@@ -87,7 +88,7 @@ class PlannedNetwork:
         layouts, arranged: as in `FrozenReader`.
         """
         self.architecture, self._kernels = architecture, kernels
-        self._plan = plan = architecture.plan
+        self._plan = plan = plan_of(architecture)
         arranged = {} if arranged is None else arranged
         read = FrozenReader(kernels, tensors, architecture.epsilon, layouts, arranged)
         self._speeds = [_read_speeds(tensors, rope, width) for rope, width in plan.ropes]
@@ -106,7 +107,7 @@ class PlannedNetwork:
         return self.__dict__ | {"_programs": None, "_plan": None}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        self.__dict__.update(state, _plan=state["architecture"].plan)
+        self.__dict__.update(state, _plan=plan_of(state["architecture"]))
 
     def embedded(self, sequences: Sequence[Tokens]) -> Float32s:
         """The tokens' rows in all tables, side by side."""

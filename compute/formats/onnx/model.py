@@ -132,7 +132,7 @@ class OnnxModel(OpenedModel):
         differs = graph is not imported.graph or first.document != beside.document
         differs |= model.version > 1
         if use.skill is not Skill.CLASSIFY:
-            model = cast(Self, make_encoder(model, file, use.skill))
+            model = make_encoder(model, file, use.skill)
         if is_plain and model.graph_version == 1 and (differs or model.document.encoder):
             first = replace(first, notes=(_FORMER,) if differs else beside.notes)
             return model.with_fields(former=partial(cls._pack, imported.graph, first, title, label))

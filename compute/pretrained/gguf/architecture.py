@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from compute.exact.architectures import DESIGNS
+from compute.exact.architectures import DESIGNS, design_of
 from compute.exact.architectures.settings import Settings, shown
 from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.transformer import GGUF_VERSION
@@ -98,10 +98,10 @@ def match_tensors(
     sizes: Architecture, tensors: Mapping[str, StoredTensor]
 ) -> dict[str, StoredTensor]:
     """Give the tensors the names of `Architecture.shapes`. Raises as `read_architecture`."""
-    shapes, names = sizes.shapes(), {**_NAMES, **sizes.design.gguf_names}
+    shapes, names = sizes.shapes(), {**_NAMES, **design_of(sizes).gguf_names}
     forms = {_stored_name(form, names): parts for form, parts in list_forms(shapes).items()}
     forms.pop("", None)
-    unused = tuple(sizes.design.unused(sizes))
+    unused = tuple(design_of(sizes).unused(sizes))
     if further := [name for name in tensors.keys() - forms.keys() if not name.startswith(unused)]:
         raise unsupported(f"it has the tensor {shown(min(further))}, which AIOS does not calculate")
     found: dict[str, StoredTensor] = {}

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import numpy as np
 import numpy.typing as npt
 
+from compute.exact.architectures import design_of
 from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.layers import Tensors
@@ -69,7 +70,7 @@ class GgufFormat:
         def read(name: str) -> npt.NDArray[Any]:
             tensor = self.tensors[name].read()
             is_rotated = name.endswith(("q_proj.weight", "k_proj.weight"))
-            is_paired = is_rotated and sizes.design.has_paired_rows
+            is_paired = is_rotated and design_of(sizes).has_paired_rows
             return _unpair_rows(tensor, sizes.head_width) if is_paired else tensor
 
         return read

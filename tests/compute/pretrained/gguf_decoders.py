@@ -10,6 +10,7 @@ from collections import defaultdict
 import gguf
 import numpy as np
 
+from compute.exact.architectures import design_of
 from compute.exact.transformer.known import seeded_tensors
 from compute.pretrained.config import MemoryFile, read_config
 from tests.compute.pretrained.decoders import CONFIGS
@@ -99,7 +100,7 @@ _SPECIAL = {
 def write_decoder(path, name, kind="F32", metadata=None, **options):
     """As `write_gguf`."""
     sizes = read_config(MemoryFile("config.json", json.dumps(CONFIGS[name]).encode()))
-    keys = {f"{sizes.design.name}.{key}": value for key, value in KEYS[name].items()}
+    keys = {f"{design_of(sizes).name}.{key}": value for key, value in KEYS[name].items()}
     tensors = _convert(sizes)
     if name in _UNUSED:
         tensors[_UNUSED[name]] = np.ones(8, np.float32)
@@ -109,7 +110,7 @@ def write_decoder(path, name, kind="F32", metadata=None, **options):
 
 
 def _convert(sizes):
-    name, joined = sizes.design.name, defaultdict(list)
+    name, joined = design_of(sizes).name, defaultdict(list)
     for tensor, weights in seeded_tensors(sizes).items():
         joined[_join(name, tensor)].append(_rearrange(sizes, tensor, weights))
     number = next(number for number, own in gguf.MODEL_ARCH_NAMES.items() if own == name)
@@ -138,7 +139,7 @@ def _join(architecture, tensor):
 
 
 def _rearrange(sizes, tensor, weights):
-    name = sizes.design.name
+    name = design_of(sizes).name
     if name in ("llama", "smollm3", "granitemoe") and re.search("[qk]_proj", tensor):
         halves = weights.reshape(-1, 2, sizes.head_width // 2, sizes.width)
         return halves.swapaxes(1, 2).reshape(weights.shape)

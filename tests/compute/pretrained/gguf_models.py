@@ -15,6 +15,7 @@ import numpy as np
 from gguf import GGMLQuantizationType, GGUFValueType
 from tokenizers import pre_tokenizers
 
+from compute.exact.architectures import design_of
 from compute.exact.transformer.known import seeded_tensors
 from compute.pretrained.config import read_config
 from tests.compute.pretrained import tiny
@@ -66,7 +67,7 @@ def write_gguf(
         Path(folder, "config.json").write_text(json.dumps(config))
         sizes = read_config(Path(folder, "config.json"))
     path.parent.mkdir(parents=True, exist_ok=True)
-    writer = _Writer(path, sizes.design.name, split_max_tensors=split)
+    writer = _Writer(path, design_of(sizes).name, split_max_tensors=split)
     _add_sizes(writer, sizes, config["max_position_embeddings"])
     _add_tokenizer(writer)
     for key, value in (metadata or {}).items():

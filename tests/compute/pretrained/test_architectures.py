@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from compute.batch.api import choose_model
-from compute.exact.architectures import DESIGNS
+from compute.exact.architectures import DESIGNS, design_of
 from compute.exact.transformer.decoder import Decoder
 from compute.pretrained import bases
 from compute.pretrained.api import find_base, open_pretrained
@@ -43,7 +43,7 @@ def test_a_gguf_file_gives_the_logits_of_its_safetensors(tmp_path, name):
     folder = open_pretrained(tiny.write_pretrained(tmp_path / "folder", CONFIGS[name]))
     file = open_pretrained(write_decoder(tmp_path / "model.gguf", name))
     assert (folder.arithmetic, file.arithmetic) == ((2, 3) if name in PLAIN else (4, 5))
-    assert file.architecture.plan.idle_parameters == folder.architecture.plan.idle_parameters
+    assert file.architecture.idle_parameters == folder.architecture.idle_parameters
     expected = logits_of(folder)
     # Its keys and values are float16, which can tip the choice between two experts.
     gaps = np.abs(logits_of(file) - expected).max(axis=1)
@@ -64,7 +64,7 @@ def test_every_architecture_is_tested_and_stands_in_the_manual(tmp_path):
     tested = {"qwen2"}
     for name, config in CONFIGS.items():
         folder = tiny.write_pretrained(tmp_path / name, config)
-        tested.add(open_pretrained(folder).architecture.design.name)
+        tested.add(design_of(open_pretrained(folder).architecture).name)
     assert tested == DESIGNS.keys()
     rows = (ROOT / "docs/reference/supported-models.md").read_text().splitlines()
     for design in DESIGNS.values():

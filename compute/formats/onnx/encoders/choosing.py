@@ -4,12 +4,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, TypeVar
 
 from compute.formats.onnx.companions import find_companion
 from compute.formats.onnx.document import GraphEncoder
 from compute.formats.onnx.encoders.pooling import find_mask, pool_outputs
-from compute.formats.onnx.encoders.trials import find_longest, try_row
+from compute.formats.onnx.encoders.trials import OpenedGraph, find_longest, try_row
 from compute.formats.onnx.importing.word_head import STATES
 from compute.formats.onnx.tokens import CONFIG, MASK, MODULES, TOKENIZER
 from compute.pretrained.api import (
@@ -29,9 +29,7 @@ from p2p_aios.tables.names import listed
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import Pooling
 
-if TYPE_CHECKING:
-    from compute.formats.onnx.model import OnnxModel
-
+_M = TypeVar("_M", bound=OpenedGraph)
 _VECTORS: Final = ("sentence_embedding", "text_embeds", "image_embeds")
 """Outputs that are finished embeddings."""
 _OF_TOKENS: Final = (STATES, "token_embeddings")
@@ -55,7 +53,7 @@ def fills_masks(file: Path) -> bool:
     return is_masked and config.get("model_type") in _WITH_WORD_HEAD
 
 
-def make_encoder(model: "OnnxModel", file: Path, skill: Skill | None) -> "OnnxModel":
+def make_encoder(model: _M, file: Path, skill: Skill | None) -> _M:
     """Give an opened model its `GraphEncoder`.
 
     skill: None if any will do. A graph that is no encoder then stays as it is.
@@ -81,7 +79,7 @@ def make_encoder(model: "OnnxModel", file: Path, skill: Skill | None) -> "OnnxMo
     return model
 
 
-def _choose(model: "OnnxModel", skill: Skill, config: Settings, find: FindFile) -> "OnnxModel":
+def _choose(model: _M, skill: Skill, config: Settings, find: FindFile) -> _M:
     beside = model.companions
     _check_inputs(model, skill)
     notes = [note for note in beside.notes if note not in beside.output_notes]
@@ -110,7 +108,7 @@ def _choose(model: "OnnxModel", skill: Skill, config: Settings, find: FindFile) 
     return model.with_encoder(encoder).with_fields(notes=tuple(notes))
 
 
-def _check_inputs(model: "OnnxModel", skill: Skill) -> None:
+def _check_inputs(model: OpenedGraph, skill: Skill) -> None:
     beside, names = model.companions, [own.name for own in model.document.inputs]
     if beside.tokens or (beside.shaping and skill is Skill.EMBED):
         return
@@ -124,7 +122,7 @@ def _check_inputs(model: "OnnxModel", skill: Skill) -> None:
     raise _misfit(skill, why)
 
 
-def _find_output(model: "OnnxModel", skill: Skill, config: Settings) -> int:
+def _find_output(model: OpenedGraph, skill: Skill, config: Settings) -> int:
     names = [own.name for own in model.document.outputs]
     wanted = ["logits"]
     if skill is Skill.EMBED:
@@ -140,7 +138,7 @@ def _find_output(model: "OnnxModel", skill: Skill, config: Settings) -> int:
 
 
 def _find_pooling(
-    model: "OnnxModel", config: Settings, find: FindFile, notes: list[str]
+    model: OpenedGraph, config: Settings, find: FindFile, notes: list[str]
 ) -> tuple[Pooling, bool]:
     """The pooling, and whether it normalises. A default is added to the notes."""
     if (tokens := model.companions.tokens) is None:

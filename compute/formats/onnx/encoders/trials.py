@@ -4,19 +4,19 @@ Charges follow from shapes alone, so every machine finds the same.
 """
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final, Protocol, Self
 
 import numpy as np
 
 from compute.exact.graph.form import COST_MAX, Tensor
 from compute.exact.graph.program import Outcome
+from compute.formats.onnx.companions import Companions
+from compute.formats.onnx.document import GraphEncoder
 from compute.formats.onnx.outcomes import OUTPUT_BYTES_MAX
+from compute.formats.onnx.questions import RunningGraph
 from compute.formats.onnx.reading import feed_image
 from compute.formats.onnx.rows import widen
 from p2p_aios.errors import Invalid, require
-
-if TYPE_CHECKING:
-    from compute.formats.onnx.model import OnnxModel
 
 TOKENS_MAX: Final = 2048
 """So many still fit a question to an agent, beside their text."""
@@ -28,7 +28,24 @@ _SCORE_BYTES: Final = 20
 _SIDE: Final = 224
 
 
-def try_row(model: "OnnxModel", length: int = 8) -> tuple[list[Tensor], Outcome]:
+class OpenedGraph(RunningGraph, Protocol):
+    """What the choice of an encoder needs of an `OnnxModel`."""
+
+    @property
+    def companions(self) -> Companions: ...
+
+    @property
+    def is_plain(self) -> bool: ...
+
+    @property
+    def notes(self) -> tuple[str, ...]: ...
+
+    def with_fields(self, **fields: Any) -> Self: ...
+
+    def with_encoder(self, encoder: GraphEncoder) -> Self: ...
+
+
+def try_row(model: OpenedGraph, length: int = 8) -> tuple[list[Tensor], Outcome]:
     """Run a black image, or a text of so many tokens. Raises Invalid if the graph fails."""
     document, beside = model.document, model.companions
     if tokens := beside.tokens:
@@ -44,7 +61,7 @@ def try_row(model: "OnnxModel", length: int = 8) -> tuple[list[Tensor], Outcome]
     return feeds, outcome
 
 
-def find_longest(model: "OnnxModel", stated: int, heads: int) -> int:
+def find_longest(model: OpenedGraph, stated: int, heads: int) -> int:
     """Find how many of the stated tokens fit the limits of a row. heads: of its attention.
 
     Attention makes the work a polynomial of the second degree, which three short texts determine.
