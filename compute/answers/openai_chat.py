@@ -64,6 +64,8 @@ _TYPES: Final = {
 }
 _SEED: Final = {"type": "integer", "minimum": -(2**63), "maximum": 2**64 - 1}
 _ALTERNATIVES: Final = {"type": "integer", "minimum": 0, "maximum": 20, "default": 0}
+_EFFORTS: Final = ("minimal", "low", "medium", "high", "xhigh", "max")
+"""They switch thinking on. Any other value is passed over, as AIOS 0.14 did with all."""
 _TEXT_PARTS: Final = ("text", "input_text", "output_text")
 
 
@@ -264,7 +266,7 @@ def _read_thinking(given: Json) -> Json:
     effort, switch = given.get("reasoning_effort"), variables.get(SWITCH, given.get(SWITCH))
     if isinstance(given.get("reasoning"), dict):
         effort = given["reasoning"].get("effort") or effort
-    if effort == "none" or (effort and switch is None):
+    if effort == "none" or (effort in _EFFORTS and switch is None):
         switch = effort != "none"
     read = {SWITCH: switch, BUDGET: given.get(BUDGET, given.get("thinking_budget_tokens"))}
     return {name: value for name, value in read.items() if value is not None}

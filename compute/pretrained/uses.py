@@ -5,7 +5,7 @@ So each can be the `check` of `open_pretrained`, which refuses a model before it
 
 from typing import Final
 
-from compute.exact.architectures import design_of
+from compute.exact.architectures import DESIGNS, design_of
 from compute.pretrained.alternatives import FOR_SKILL, nearest_to, suggesting
 from compute.pretrained.embedding import check_cross_encoder, embedding_rule
 from compute.pretrained.model import Pretrained
@@ -76,13 +76,14 @@ def check_encoder(pretrained: Pretrained) -> None:
 def check_trainable(pretrained: Pretrained) -> None:
     """Check that it can be the base of a training. Raises Invalid(`pretrained_misfit`)."""
     _refuse_bare(pretrained, "be fine-tuned")
-    _refuse_gguf(pretrained, "be fine-tuned; use the safetensors model from which it was made")
     sizes = None if pretrained.takes_images else pretrained.architecture
     if sizes and sizes.is_decoder and not sizes.is_trainable:
         why = f"the architecture {sizes.variant} cannot be fine-tuned"
         if design_of(sizes).is_trainable:
             why = "a model with YaRN or linear scaling of its positions cannot be fine-tuned"
-        raise Invalid("pretrained_misfit", f"{why}; it only writes text")
+        tunable = ", ".join(name for name, design in DESIGNS.items() if design.is_trainable)
+        raise Invalid("pretrained_misfit", f"{why}; choose a decoder of the types {tunable}")
+    _refuse_gguf(pretrained, "be fine-tuned; use the safetensors model from which it was made")
 
 
 def check_learns_texts(pretrained: Pretrained) -> None:

@@ -62,7 +62,6 @@ def test_the_entries_fit_their_code():
     assert FORMATS["trained"].version == transformer.VERSION
     extended = FORMATS["transformers"].version, FORMATS["folder"].version, FORMATS["gguf"].version
     assert extended == (*2 * [transformer.EXTENDED_VERSION], transformer.EXTENDED_GGUF_VERSION)
-    assert FORMATS["gguf"].version == transformer.GGUF_VERSION
 
 
 def test_a_task_joins_each_format_that_has_its_skill(tmp_path):

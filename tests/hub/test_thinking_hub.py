@@ -63,6 +63,7 @@ async def test_a_chat_completion_has_its_thought_beside_its_content(thinkers):
         for more, thought in (
             ({}, None),
             ({"reasoning_effort": "low"}, "Hm"),
+            ({"reasoning_effort": "off"}, None),
             ({"reasoning_effort": "none", "enable_thinking": True}, None),
             ({"reasoning_effort": "high", "enable_thinking": False}, None),
             ({"thinking_budget_tokens": 1}, "H"),

@@ -191,7 +191,7 @@ def test_a_named_worker_that_cannot_serve_is_explained(net, worker):
 def test_a_refusal_names_the_size_at_which_a_whole_owner_ends(net, monkeypatch):
     purchase = Purchase(net, "large.csv", TEXTS)
     monkeypatch.setattr(offers, "OWNER_PARAMETERS", 1)
-    with pytest.raises(Invalid, match=r"is not registered.*OWNER/\* ends at.*--allow-batch"):
+    with pytest.raises(Invalid, match=r"is not registered.*testnet up` need `--allow-batch"):
         purchase.run(BatchTerms(confidential=Confidentiality((alice(net).address,))))
 
 

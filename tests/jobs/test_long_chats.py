@@ -58,7 +58,7 @@ def test_the_buyer_learns_how_a_large_model_is_allowed(aios, monkeypatch):
     monkeypatch.setattr("compute.sdk.buying.offers.OWNER_PARAMETERS", 0)
     write_chats(1)
     errors = refusal(aios, *CHAT[:-1], str(write_gguf(Path("other.gguf"))), "-o", "no.jsonl")
-    assert "`aios testnet up` need `--allow-batch PATH`" in " ".join(errors.split())
+    assert "`aios testnet up` need `--allow-batch MODEL`" in " ".join(errors.split())
 
 
 @pytest.mark.parametrize("secrecy", [(), ("--confidential",)])

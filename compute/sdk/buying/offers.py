@@ -74,11 +74,15 @@ def advise_allowing(base: PretrainedBase | None) -> str:
     """Add to a refusal how a model is allowed that `OWNER/*` does not cover. Empty for others."""
     if base is None or base.parameters <= OWNER_PARAMETERS:
         return ""
-    name = base.title if base.name else "PATH"
+    allowing = (
+        f"and `aios testnet up` need `--allow-batch {base.title if base.name else 'MODEL'}`, and "
+        "validators need the same in compute.bases"
+    )
+    if not base.name:
+        return f". Workers {allowing}"
     return (
         f". By default, OWNER/* ends at {OWNER_PARAMETERS // 10**6} million parameters, and this "
-        f"model has {base.parameters // 10**6:,} million. So workers and `aios testnet up` need "
-        f"`--allow-batch {name}`, and validators that name in compute.bases"
+        f"model has {base.parameters // 10**6:,} million. So workers {allowing}"
     )
 
 

@@ -126,6 +126,8 @@ def test_phi_opens_beside_the_code_that_transformers_has_replaced(tmp_path):
 def test_fine_tuning_is_refused_by_name(tmp_path, name, said):
     with pytest.raises(Invalid, match=f"pretrained_misfit.*{said}"):
         check_trainable(open_pretrained(tiny.write_pretrained(tmp_path, CONFIGS[name])))
+    with pytest.raises(Invalid, match=f"{said}.*choose a decoder of the types llama"):
+        check_trainable(open_pretrained(write_decoder(tmp_path / "model.gguf", name)))
 
 
 @pytest.mark.parametrize(("name", "is_covered"), [("granitemoe", True), ("gemma3", False)])
