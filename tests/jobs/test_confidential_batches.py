@@ -18,7 +18,8 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.transport import Transport
 from p2p_aios.types.compute import SubmitJob
-from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.types.pretrained import AllowedBases, PretrainedBase
+from p2p_aios.units import ZERO_HASH
 from tests.compute.pretrained.tiny import BERT, LLAMA, write_pretrained
 from tests.jobs.buying import account, alice, patch_buyer
 from tests.jobs.confidential import TABLE, Purchase, killed, terms_for
@@ -188,9 +189,10 @@ def test_a_named_worker_that_cannot_serve_is_explained(net, worker):
     assert not purchase.spent
 
 
-def test_a_refusal_names_the_size_at_which_a_whole_owner_ends(net, monkeypatch):
+def test_a_refusal_says_how_a_large_model_is_allowed(net, monkeypatch):
     purchase = Purchase(net, "large.csv", TEXTS)
     monkeypatch.setattr(offers, "OWNER_PARAMETERS", 1)
+    assert "OWNER/* ends at" in offers.advise_allowing(PretrainedBase("a/b@c", ZERO_HASH, 2))
     with pytest.raises(Invalid, match=r"is not registered.*testnet up` need `--allow-batch"):
         purchase.run(BatchTerms(confidential=Confidentiality((alice(net).address,))))
 

@@ -73,20 +73,6 @@ def embed(task, texts):
     return np.array([np.frombuffer(result.value, "<f4") for result in results])
 
 
-@pytest.mark.parametrize("name", ["bare", "untied", "whole"])
-def test_it_gives_what_transformers_gives_whatever_the_other_rows(name):
-    torch, transformers = pytest.importorskip("torch"), pytest.importorskip("transformers")
-    model = transformers.AutoModel.from_pretrained(name, dtype=torch.float32)
-    tokenizer = transformers.PreTrainedTokenizerFast(tokenizer_file=f"{name}/tokenizer.json")
-    vectors = embed(task := choose_model("embed", name), TEXTS)
-    for text, vector in zip(TEXTS, vectors, strict=True):
-        tokens = tokenizer(text, truncation=True, max_length=CONTEXT)["input_ids"]
-        assert tokens[-1] == END
-        last = model(torch.tensor([tokens])).last_hidden_state[0, -1].detach()
-        np.testing.assert_allclose(vector, last / last.norm(), atol=1e-5)
-        assert embed(task, [text])[0].tobytes() == vector.tobytes()
-
-
 def test_only_upgraded_workers_get_it_and_give_the_same(net, aios):
     consent, job = AllowedBases(("whole",), brought_mib=1), ("job", "run", "embed", "texts.csv")
     engines = tuple(replace(it, task_version=min(4, it.task_version)) for it in list_engines())

@@ -77,7 +77,7 @@ def test_a_job_gives_the_local_predictions(tmp_path: Path) -> None:
 
 def test_an_agent_gives_a_receipt_that_holds(tmp_path: Path) -> None:
     export(tmp_path, "scikit-learn")
-    (command,) = re.findall(r"^aios agent serve .*", text_of(PAGE), re.M)
+    (command,) = re.findall(r"^aios agent serve \S+\.onnx.*", text_of(PAGE), re.M)
     with socket.socket() as no_node:
         no_node.bind(("127.0.0.1", 0))
         serving = Step(

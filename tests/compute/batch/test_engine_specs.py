@@ -189,7 +189,7 @@ def test_an_unknown_engine_is_refused(tasks, judge):
     for change in (
         *({"name": name} for name in ("embed/other", "other/transformers", "rerank/trained")),
         {"task_version": 255},
-        {"format_version": 3},
+        {"format_version": 255},
     ):
         assert judge(replace(spec, engine=replace(spec.engine, **change))) == "unknown_engine"
 
