@@ -70,7 +70,8 @@ def test_its_receipts_say_only_what_holds(agents, run):
         (signed_again(vector, arithmetic=1), "another answer"),
         (signed_again(vector, arithmetic=3), "cannot run this model"),
         (signed_again(chat, arithmetic=3), "cannot run this model"),
-        (signed_again(vector, arithmetic=4), "a newer AIOS"),
+        (signed_again(chat, arithmetic=4), "cannot run this model"),
+        (signed_again(vector, arithmetic=6), "a newer AIOS"),
         (signed_again(chat, base=replace(chat.claim.base, name=f"{NAME}@{COMMIT}")), "other files"),
         (signed_again(chat, base=replace(chat.claim.base, name="My Chat")), "[:TYPE]@COMMIT"),
     ):

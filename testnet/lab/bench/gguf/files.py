@@ -132,7 +132,8 @@ def _add_tokenizer(writer: Any, folder: Path, vocabulary: int) -> None:
 
 def _real_tensors(folder: Path, config: Mapping[str, Any]) -> Iterator[_Tensor]:
     gguf = import_peer("gguf")
-    names = gguf.get_tensor_name_map(gguf.MODEL_ARCH.GRANITE_MOE, config["num_hidden_layers"])
+    kind = gguf.MODEL_ARCH.LLAMA if config["model_type"] == "llama" else gguf.MODEL_ARCH.GRANITE_MOE
+    names = gguf.get_tensor_name_map(kind, config["num_hidden_layers"])
     half = config["hidden_size"] // config["num_attention_heads"] // 2
     with safe_open(folder / "model.safetensors", "numpy") as file:
         for old in sorted(file.keys()):
