@@ -28,6 +28,21 @@ extra_css: [site.css]
 extra:
   generator: false
 
+plugins:
+  - search
+  - mkdocstrings:  # reads the source for reference/python.md, and imports none of it
+      handlers:
+        python:
+          paths: [.]
+          options:
+            allow_inspection: false
+            heading_level: 3
+            members_order: source
+            separate_signature: true
+            show_root_toc_entry: false
+            show_signature_annotations: true
+            show_source: false
+
 markdown_extensions:
   - pymdownx.superfences
   - toc:

@@ -6,12 +6,14 @@ from collections.abc import Iterable, Sequence
 
 CODE = re.compile(r"(`[^`]+`|(?<![\w-])--[a-z][a-z-]*|(?:\$|\b)AIOS_[A-Z_/a-z]+|~/[\w./]*\w)")
 """What is code already, options, variables, and paths in the home folder."""
+MARKUP = re.compile(r"[*\\]|(?<=\])\[")
+"""What needs a backslash. `[A][B]` would be a link to the Python reference."""
 
 
 def inline(text: str) -> str:
     """One line, in which nothing becomes markup by chance."""
     parts = CODE.split(" ".join(text.split()))
-    parts[0::2] = [re.sub(r"([*\\])", r"\\\1", part).replace("<", "&lt;") for part in parts[0::2]]
+    parts[0::2] = [MARKUP.sub(r"\\\g<0>", part).replace("<", "&lt;") for part in parts[0::2]]
     parts[1::2] = [f"`{part.strip('`')}`" for part in parts[1::2]]
     return "".join(parts)
 
