@@ -44,3 +44,10 @@ def test_many_options_stand_under_headings(group):
         for heading, count in counts.items():
             assert count <= OPTIONS_UNDER_A_HEADING_MAX, (command.name, heading)
             assert heading is None or f"\n{heading}:\n" in text
+
+
+def test_worker_join_begins_with_the_few_options_of_an_invited_worker(run):
+    sections = re.split(r"\n\n(?=\S.*:\n)", run("worker", "join", "--help").out)
+    assert sections[1].startswith("For an invited worker:")
+    options = re.findall(r"^  (--[\w-]+)", sections[1], re.M)
+    assert options == ["--invite", "--cpus", "--allow-batch", "--brought-mib", "--min-price"]

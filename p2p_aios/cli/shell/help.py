@@ -21,7 +21,7 @@ def _first_sentence(text: str) -> str:
 
 
 def _format_options(command: Any, context: Any, formatter: Any) -> None:
-    sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
+    sections: dict[str, list[tuple[str, str]]] = {"Arguments": []}
     for parameter in command.get_params(context):
         if row := parameter.get_help_record(context):
             usual = "Arguments" if parameter.param_type_name == "argument" else "Options"

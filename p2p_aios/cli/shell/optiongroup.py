@@ -45,6 +45,21 @@ def spread(command: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
+def list_first(heading: str, *names: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """Move these options of a `spread` command to the top of its help, under one heading."""
+
+    def rearrange(command: Callable[..., None]) -> Callable[..., None]:
+        others = dict(inspect.signature(command).parameters)
+        first = []
+        for name in names:
+            hint = command.__annotations__[name] = _under(heading, others[name].annotation)
+            first.append(others.pop(name).replace(annotation=hint))
+        command.__signature__ = inspect.Signature([*first, *others.values()])  # type: ignore[attr-defined]
+        return command
+
+    return rearrange
+
+
 def _options(group: Any) -> list[inspect.Parameter]:
     hints = typing.get_type_hints(group, include_extras=True)
     return [

@@ -11,7 +11,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.bases import fetch_allowed, fetch_draft
-from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.optiongroup import list_first, spread
 from p2p_aios.cli.shell.progress import print_progress
 from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
@@ -56,9 +56,13 @@ InviteOption = Annotated[
 ]
 
 
+@list_first("For an invited worker", "invite", "cpus", "allow_batch", "brought_mib", "min_price")
 @spread
 def join(
     context: typer.Context,
+    batching: BatchConsentOptions,
+    work: ContributorOptions,
+    cluster: RayOptions,
     chain: ChainOptions,
     tables: SiteTableOptions,
     consent: ConsentOptions,
@@ -66,9 +70,6 @@ def join(
     rules: DisclosureOptions,
     use: DataOptions,
     reading: TableReading,
-    cluster: RayOptions,
-    work: ContributorOptions,
-    batching: BatchConsentOptions,
     app: AppOptions,
     invite: InviteOption = None,
     config_file: SiteConfigOption = None,

@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from typer import Option
 
-from compute.contributor.offering import BATCH_CAPACITY, CAPACITY, CAPACITY_MAX, USUAL_KINDS
+from compute.contributor.offering import (
+    BATCH_CAPACITY,
+    BATCH_OWNERS,
+    CAPACITY,
+    CAPACITY_MAX,
+    USUAL_KINDS,
+)
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.bases import DraftOption, allowed_batches
 from p2p_aios.cli.worker.options import FeeMaxOption
@@ -89,7 +95,8 @@ class BatchConsentOptions:
             metavar="MODEL",
             help="Run anybody's batch and training jobs with this pretrained model: a folder, "
             "a GGUF file, OWNER/NAME[:TYPE] or 'OWNER/*'. Repeat it for more. Models without a "
-            "pretrained base are then allowed too; `tables` allows only those.",
+            "pretrained base are then allowed too; `tables` allows only those. Default: "
+            f"{' and '.join(BATCH_OWNERS)} for an invited worker.",
         ),
     ] = None
     brought_mib: Annotated[
@@ -98,7 +105,7 @@ class BatchConsentOptions:
             min=0,
             max=BROUGHT_MIB_MAX,
             help="Also run anybody's ONNX models and Hugging Face folders up to this size, which "
-            "come with their batches. It needs --allow-batch.",
+            "come with their batches. It needs --allow-batch, or the invitation of a worker.",
         ),
     ] = 0
     threads: Annotated[
