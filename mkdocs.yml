@@ -36,12 +36,18 @@ plugins:
           paths: [.]
           options:
             allow_inspection: false
+            annotations_path: source
+            group_by_category: false
             heading_level: 3
+            line_length: 80
             members_order: source
-            separate_signature: true
-            show_root_toc_entry: false
+            overloads_only: true
+            show_labels: false
+            show_root_full_path: false
+            show_root_heading: true
             show_signature_annotations: true
             show_source: false
+            signature_crossrefs: true
 
 markdown_extensions:
   - pymdownx.superfences

@@ -7,7 +7,7 @@
 
 `tables` is a list of data frames or paths, or a dict that names them. In its place, `sites` runs
 the study on a real network: that of your profile, or of `node` and `key`. All functions take the
-fields of `StudyWishes`, and raise AiosError. They also work under a running event loop.
+`StudyKeywords`, raise `AiosError`, and also work under a running event loop.
 
 No table is copied. But without an ε, the sites and a researcher who chooses the cohort can learn
 single values: see docs/concepts/threat-model.md.
@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, fields, replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final, Unpack
 from warnings import warn
 
 import trio
@@ -37,6 +37,16 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.frames.access import GivenPath, open_access
 from p2p_aios.frames.advice import READING, name_keywords
+from p2p_aios.frames.study_keywords import (
+    DescribeKeywords,
+    EffectKeywords,
+    RegressKeywords,
+    ScoreKeywords,
+    SiteTables,
+    StudyKeywords,
+    StudyTrainKeywords,
+    SurvivalKeywords,
+)
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.checkpoint import read_checkpoint
@@ -47,9 +57,19 @@ from p2p_aios.tables.names import column_key
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import parse_amount
 
+if TYPE_CHECKING:
+    import pandas as pd
+
 __all__ = [
+    "DescribeKeywords",
+    "EffectKeywords",
     "JointModel",
+    "RegressKeywords",
+    "ScoreKeywords",
     "StudyFrames",
+    "StudyKeywords",
+    "StudyTrainKeywords",
+    "SurvivalKeywords",
     "describe",
     "regress",
     "score",
@@ -77,11 +97,10 @@ _FOR_BOTH: Final = {"where", "derive", "out", "quiet", "purpose"}
 
 @dataclass(frozen=True, slots=True)
 class StudyWishes:
-    """As the options of the commands."""
+    """The values of the keywords that `StudyKeywords` explains."""
 
     where: str | None = None
     out: GivenPath | None = None
-    """None: the result is only in memory."""
     quiet: bool = False
     reading: TableOptions = DEFAULT_OPTIONS
     min_cell: int = _USUAL.cell_min
@@ -91,27 +110,19 @@ class StudyWishes:
     save_key: GivenPath | None = None
     keep: GivenPath | None = None
     sites: Mapping[str, str] | Sequence[str] = ()
-    """Addresses. A dict names them."""
     node: str | Sequence[str] = ()
     key: KeyPair | GivenPath = field(default="", repr=False)
-    """An encrypted file needs $AIOS_PASSPHRASE."""
     token: str | None = field(default=None, repr=False)
     checkpoint: GivenPath | None = None
     budget: str | float | None = None
-    """In AIOS."""
     deadline: str | None = None
     purpose: str = ""
     table: str = ""
     profile: str | None = None
-    """In place of `node`, `key`, `token` and `checkpoint`. Default: as for the commands."""
     derive: str | Sequence[str] | Mapping[str, str] | None = None
-    """Such as "old = age >= 65", or {"old": "age >= 65", "label(old)": "65 or older"}."""
     rename: str | Sequence[str] | Mapping[str, str] | None = None
-    """Such as {"Alter": "age"}. For one table, write "north:Alter"."""
     recode: str | Sequence[str] | Mapping[str, Mapping[Any, Any]] | None = None
-    """Such as {"sex": {"w": "female"}, "north:age": {999: None}}."""
     quorum: int = 0
-    """For a neural network: so many sites suffice for a round, if all owners allow it."""
     wait: str | None = None
 
     def tell(self, news: ProgressEvent) -> None:
@@ -123,18 +134,23 @@ class StudyWishes:
 
 @dataclass(frozen=True, eq=False, repr=False)
 class StudyFrames:
-    """The result. Each table is also an attribute, such as `coefficients`."""
+    """The result of a study. Each of its tables is also an attribute, such as `coefficients`."""
 
     title: str
-    tables: Mapping[str, Any]
-    """Data frames, as in the folder's CSV files. A hidden figure is missing."""
+    """The title of the report."""
+    tables: Mapping[str, "pd.DataFrame"]
+    """Data frames by their names, as in the folder's CSV files. A hidden figure is missing."""
     facts: Mapping[str, Figure]
+    """Single figures by their names, such as `rows`."""
     warnings: Sequence[str]
+    """What you should know before you rely on the result."""
     id: str
+    """The id of the study on its chain, in hexadecimal."""
     folder: Path | None
+    """The folder with the report, if you gave `out`."""
     _result: StudyResult
 
-    def __getattr__(self, name: str) -> Any:
+    def __getattr__(self, name: str) -> "pd.DataFrame":
         if name not in (tables := vars(self).get("tables", {})):
             raise AttributeError(f"there is no table {name!r}; there are: {', '.join(tables)}")
         return tables[name]
@@ -157,63 +173,107 @@ class JointModel(TrainedModel):
     """An estimator, with the result of its training, such as `result.metrics`."""
 
     result: StudyFrames
+    """The tables and warnings of the training."""
 
     def __repr__(self) -> str:
         return repr(self.result)
 
 
-def train(tables: Any = None, *, label: str | None = None, **options: Any) -> JointModel:
-    """Trees, a linear model or a neural network. options: those of `aios study train`."""
+def train(
+    tables: SiteTables | None = None,
+    *,
+    label: str | None = None,
+    **options: Unpack[StudyTrainKeywords],
+) -> JointModel:
+    """Train a joint model: gradient-boosted trees, a linear model or a neural network.
+
+    The exact histograms of trees show single rows, labels included, to the other sites. So can the
+    averaged updates of a network, and without `epsilon` the scores of any classifier.
+
+    Args:
+        tables: A data frame or a path for each site. For real sites, give `sites` instead.
+        label: The column that the model predicts. For images, the default is `label`.
+    """
     from compute.studies.training.outcome import unpack_outcome
 
-    given = {f.name: options.pop(f.name) for f in fields(StudyWishes) if f.name in options}
+    settings: dict[str, Any] = {"label": label, **options}
+    given = {f.name: settings.pop(f.name) for f in fields(StudyWishes) if f.name in settings}
     reading = given.get("reading", DEFAULT_OPTIONS)
     with _advising("train", tables):
-        kind, options = studies.choose_kind("train", {"label": label, **options}, reading)
-    result = _run(kind, tables, options | given)
+        kind, settings = studies.choose_kind("train", settings, reading)
+    result = _run(kind, tables, settings | given)
     for text in result.warnings:
         warn(text, stacklevel=2)
     model = unpack_outcome(result._result)
-    family = replace(model.family, modules=frozenset(filter(None, [options.get("module")])))
+    family = replace(model.family, modules=frozenset(filter(None, [settings.get("module")])))
     return JointModel(model.features, family, model.parameters, result)
 
 
-def describe(tables: Any = None, **options: Any) -> StudyFrames:
-    """A paper's first table.
+def describe(tables: SiteTables | None = None, **options: Unpack[DescribeKeywords]) -> StudyFrames:
+    """Describe the cohort, as the first table of a paper does.
 
-    options: `by`, `columns`, `categorical`, `numeric`, `reference`, and `tests`, which compares
-    the groups in the table `tests`.
+    Args:
+        tables: A data frame or a path for each site. For real sites, give `sites` instead.
     """
-    return _run("describe", tables, options)
+    return _run("describe", tables, {**options})
 
 
-def regress(tables: Any = None, formula: str = "", **options: Any) -> StudyFrames:
-    """A regression. The term `(1 | site)` adds a random intercept for the site.
+def regress(
+    tables: SiteTables | None = None, formula: str = "", **options: Unpack[RegressKeywords]
+) -> StudyFrames:
+    """Fit a linear, logistic or Poisson regression.
 
-    options: `family` (such as linear, logistic or poisson), `offset`, `positive`,
-    `site_intercepts`, `robust`, `person`, `propensity`, `meta`, `meta_method`.
+    Args:
+        tables: A data frame or a path for each site. For real sites, give `sites` instead.
+        formula: The model, such as `"disease ~ age * sex + C(cp)"`. The term `(1 | site)` adds a
+            random intercept for the site.
     """
     return _run("regress", tables, {"formula": formula, **options})
 
 
-def survival(tables: Any = None, *, time: str, event: str, **options: Any) -> StudyFrames:
-    """Kaplan-Meier, log-rank and Cox. `time` can be a difference, such as "end - start".
+def survival(
+    tables: SiteTables | None = None, *, time: str, event: str, **options: Unpack[SurvivalKeywords]
+) -> StudyFrames:
+    """Calculate Kaplan-Meier curves, a log-rank test and a Cox model.
 
-    options: `by`, `adjust` (also with `strata(COLUMN)`), `times`, `event_value`, `start`,
-    `competing`, `robust`, `person`, `propensity`, `meta`, `meta_method`.
+    The sites see the exact time and the group of every event.
+
+    Args:
+        tables: A data frame or a path for each site. For real sites, give `sites` instead.
+        time: The column with the time until the event or censoring, or a difference such as
+            `"end - start"`.
+        event: The column that says whether the event happened: 0/1, no/yes, or 1/2 as in R.
     """
     return _run("survival", tables, {"time": time, "event": event, **options})
 
 
-def score(tables: Any = None, *, model: GivenPath, **options: Any) -> StudyFrames:
-    """Validate a model. options: `group`, `label`, `positive`, `threshold`, `allow_modules`."""
+def score(
+    tables: SiteTables | None = None, *, model: GivenPath, **options: Unpack[ScoreKeywords]
+) -> StudyFrames:
+    """Validate a model on the rows of the sites.
+
+    The sites see fine histograms of a classifier's scores, which can show single labels.
+
+    Args:
+        tables: A data frame or a path for each site. For real sites, give `sites` instead.
+        model: The folder of the model. Only the sites get its weights.
+    """
     return _run("score", tables, {"model": model, **options})
 
 
 def verify(
     folder: GivenPath, *, key_file: GivenPath | None = None, checkpoint: GivenPath | None = None
 ) -> StudyVerification:
-    """As `aios verify study`. Raises Invalid(`study_unproven`) if anything differs."""
+    """Check the folder of a study, as `aios verify study` does.
+
+    Args:
+        folder: The folder that `out` has named.
+        key_file: The study's key, from a site or from `save_key`. With it, every step is repeated.
+        checkpoint: The file of a checkpoint, which names the validators that you trust.
+
+    Raises:
+        Invalid: With the code `study_unproven`, if anything differs.
+    """
     trusted = read_checkpoint(Path(checkpoint)) if checkpoint else None
     outcome = verify_study(
         folder, trusted, key=read_study_key(Path(key_file)) if key_file else None

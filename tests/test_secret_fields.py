@@ -26,6 +26,8 @@ PUBLIC = {
     ("p2p_aios/types/answers.py", "salt"),  # a validator publishes it with its finding
     ("p2p_aios/types/transaction.py", "salt"),  # tells one payment from another
     ("p2p_aios/store/segment.py", "salt"),  # tells one file's records from another's
+    ("p2p_aios/frames/job_keywords.py", "token"),  # only the type of a keyword; JobWishes hides it
+    ("p2p_aios/frames/study_keywords.py", "token"),  # the same, and StudyWishes hides it
 }
 
 

@@ -16,6 +16,7 @@ from p2p_aios.system.paths import find_home
 from p2p_aios.system.settings import read_settings
 
 GivenPath = str | os.PathLike[str]
+"""The path of a file or folder."""
 
 
 class NodeAccess(NamedTuple):

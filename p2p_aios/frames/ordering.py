@@ -36,13 +36,15 @@ class JobPrice:
     """What a call with `quote=True` returns."""
 
     cost: Decimal
-    """In AIOS, with fees and with `spent`: enough as `max_cost`, if no part is repeated."""
+    """The price in AIOS, with fees and `spent`. It suffices as `max_cost` unless parts repeat."""
     spent: Decimal
-    """By earlier calls."""
+    """The AIOS that earlier calls of this job have spent."""
     parts: int
+    """The number of parts into which the job is divided."""
     workers: int
+    """The number of workers that can get its parts."""
     quota_wait_s: int
-    """How long the node's quota will hold up the rows."""
+    """How many seconds the node's upload quota will hold up the rows."""
     is_private: bool
     """Whether only members of the network can read a public job. Otherwise everybody can."""
     readers: tuple[str, ...] = ()

@@ -42,8 +42,9 @@ class JobModel(TrainedModel):
     """An estimator, which the functions of `p2p_aios.jobs` also take as their `model`."""
 
     folder: Path
+    """The folder with the model's files."""
     scores: Mapping[str, str]
-    """On the test rows, as its card shows them."""
+    """The scores on the test rows, as the model's card shows them."""
 
     def __repr__(self) -> str:
         scores = (f"{title}: {figure}" for title, figure in self.scores.items())

@@ -13,26 +13,20 @@ from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.frames.access import GivenPath
 from p2p_aios.frames.advice import READING, name_keywords
+from p2p_aios.frames.job_keywords import Coins
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import Amount, parse_amount
-
-Coins = str | float | Decimal
-"""In AIOS."""
 
 
 @dataclass(frozen=True, slots=True)
 class JobWishes:
-    """The options of `aios job run`. Raises Invalid(`wish_malformed`)."""
+    """The values of the keywords that `JobKeywords` explains. Raises Invalid(`wish_malformed`)."""
 
     max_cost: Coins | None = None
-    """For all calls of one job together. Without it, nothing is sent or paid."""
     local: bool = False
     quote: bool = False
-    """Only return the price."""
     cancel: bool = False
-    """End the job that the same call has begun."""
     quiet: bool = False
-    """Print no price and no progress, but still warnings."""
     reading: TableOptions = DEFAULT_OPTIONS
     price: Coins | None = None
     part_rows: int | None = None
@@ -43,9 +37,7 @@ class JobWishes:
     checkpoint: GivenPath | None = None
     profile: str | None = None
     confidential: bool = False
-    """Encrypt each part for its worker. The next four need it."""
     workers: str | Sequence[str] | None = None
-    """The addresses of the only workers that get rows. None: anybody."""
     check: float | None = None
     twice: bool = False
     dispute: bool = True

@@ -21,6 +21,8 @@ def test_the_site(tmp_path: Path) -> None:
     assert len({entry["location"].partition("#")[0] for entry in entries}) == len(DOCUMENTS)
     found = {entry["location"] for entry in entries if "keep_rounds_days" in entry["text"]}
     assert "reference/configuration.html#store" in found
+    found = {entry["location"] for entry in entries if "nothing is sent or paid" in entry["text"]}
+    assert "reference/python.html#p2p_aios.jobs.JobKeywords.max_cost" in found
 
     home = (tmp_path / "index.html").read_text()
     tabs = re.findall(r'class="md-tabs__link">\s*(.*?)\s*</a>', home, re.S)
