@@ -89,7 +89,7 @@ class ColumnRows(PackedSequence[bytes]):
     @property
     def joined(self) -> bytes:
         """All rows as JSON, one after the other."""
-        return b"".join(map(_view_cells, self._objects.chunks))
+        return bytes(_view_cells(self._objects))
 
     @property
     def cell_bytes(self) -> int:
@@ -97,15 +97,14 @@ class ColumnRows(PackedSequence[bytes]):
         return sum(int(_measure(column).sum()) + len(self) for column in self.table.columns)
 
     @cached_property
-    def _objects(self) -> pa.ChunkedArray:
-        if not self:
-            return pa.chunked_array([], pa.binary())
-        pieces, before = [], "{"
-        for name, column in zip(self.table.column_names, self.table.columns, strict=True):
-            key = pa.scalar(f'{before}{encode_basestring(name)}:"', pa.string())
-            pieces += [key, map_values(column, _escape).cast(pa.string())]
-            before = '",'
-        return pc.binary_join_element_wise(*pieces, '"}', "").cast(pa.binary())
+    def _objects(self) -> pa.Array:
+        width, members = self.table.num_columns, []
+        for place, name in enumerate(self.table.column_names):
+            before = ("{" if place == 0 else ",") + encode_basestring(name) + ':"'
+            after = '"}' if place == width - 1 else '"'
+            texts = map_values(self.table[place], _escape)
+            members.append(_enclose(texts, before.encode(), after.encode()))
+        return _interleave(members, 1)
 
 
 def copy_cells(column: pa.ChunkedArray) -> pa.Array:
@@ -129,13 +128,10 @@ def decode_columns(blob: bytes, count: int) -> Sequence[bytes]:
 
 def encode_groups(rows: Sequence[bytes], group_rows: int) -> tuple[tuple[bytes, ...], list[bytes]]:
     """Write the names of the columns, and for each group its cells, row by row."""
-    columns = _make_columns(rows)
-    width = len(columns)
-    cells, step = [b""] * (len(rows) * width), group_rows * width
-    for place, column in enumerate(columns):
-        cells[place::width] = column.cells.split(SEPARATOR)
-    groups = [SEPARATOR.join(cells[first : first + step]) for first in range(0, len(cells), step)]
-    return tuple(column.name for column in columns), groups
+    table = _as_table(rows)
+    groups = _interleave([_enclose(column, b"", SEPARATOR) for column in table.columns], group_rows)
+    names = tuple(name.encode() for name in table.column_names)
+    return names, [group.removesuffix(SEPARATOR) for group in groups.to_pylist()]
 
 
 def decode_groups(names: Sequence[bytes], groups: Sequence[tuple[bytes, int]]) -> Sequence[bytes]:
@@ -149,7 +145,7 @@ def decode_groups(names: Sequence[bytes], groups: Sequence[tuple[bytes, int]]) -
 
 
 def _make_columns(rows: Sequence[bytes]) -> tuple[PartColumn, ...]:
-    table = rows.table if isinstance(rows, ColumnRows) else _parse_rows(rows)
+    table = _as_table(rows)
     return tuple(
         PartColumn(name.encode(), _join_cells(column))
         for name, column in zip(table.column_names, table.columns, strict=True)
@@ -203,6 +199,40 @@ def _view_cells(cells: pa.Array) -> memoryview:
     return memoryview(data or b"")[bounds[cells.offset] : bounds[-1]]
 
 
+def _enclose(column: pa.ChunkedArray, before: bytes, after: bytes) -> pa.ChunkedArray:
+    """Put these bytes around each cell. A dictionary needs that only once for each value."""
+    start, end, nothing = (pa.scalar(it, pa.binary()) for it in (before, after, b""))
+    return map_values(
+        column,
+        lambda cells: pc.binary_join_element_wise(start, cells.cast(pa.binary()), end, nothing),
+    )
+
+
+def _interleave(columns: Sequence[pa.ChunkedArray], group_rows: int) -> pa.Array:
+    """Join the cells of each group of rows, row by row.
+
+    One `take` from the values of all columns does that, and expands no dictionary on its way.
+    """
+    count, width = len(columns[0]), len(columns)
+    if not count:
+        return pa.array([], pa.binary())
+    places = np.empty((count, width), np.int32)
+    values, known = [], 0
+    for number, column in enumerate(columns):
+        row = 0
+        for chunk in column.chunks:
+            is_coded = pa.types.is_dictionary(chunk.type)
+            indices = chunk.indices.to_numpy() if is_coded else np.arange(len(chunk))
+            values.append(chunk.dictionary if is_coded else chunk)
+            places[row : row + len(chunk), number] = known + indices
+            row += len(chunk)
+            known += len(values[-1])
+    _, offsets, data = pa.concat_arrays(values).take(places.ravel()).buffers()
+    cell_starts = np.frombuffer(offsets, np.int32, places.size + 1)
+    starts = np.append(cell_starts[: -1 : group_rows * width], cell_starts[-1])
+    return pa.Array.from_buffers(pa.binary(), len(starts) - 1, [None, pa.py_buffer(starts), data])
+
+
 def _join_cells(cells: pa.ChunkedArray) -> bytes:
     bounds = pa.array([0, len(cells)], pa.int32())
     as_list = pa.ListArray.from_arrays(bounds, cells.cast(pa.binary()).combine_chunks())
@@ -213,7 +243,9 @@ def _split_cells(cells: bytes) -> pa.Array:
     return pc.split_pattern(pa.array([cells], pa.binary()), SEPARATOR).values.cast(pa.string())
 
 
-def _parse_rows(rows: Sequence[bytes]) -> pa.Table:
+def _as_table(rows: Sequence[bytes]) -> pa.Table:
+    if isinstance(rows, ColumnRows):
+        return rows.table
     try:
         records = [json.loads(row) for row in rows]
         columns = {name: [record[name] for record in records] for name in records[0]}

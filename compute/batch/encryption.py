@@ -6,7 +6,7 @@ groups hides their lengths. The same keys and texts always give the same bytes, 
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Annotated, Final
@@ -14,6 +14,7 @@ from typing import Annotated, Final
 from compute.batch.parts import (
     RowResult,
     bound_part,
+    decode_even_groups,
     decode_results,
     decode_rows,
     encode_results,
@@ -124,11 +125,13 @@ class PartCipher:
 
     def decode_results(self, blob: bytes) -> Sequence[RowResult]:
         """Read an output. Raises ResultsUnreadable unless `encode_results` can have made it."""
-        groups = _open_output(self.part, self.key.outer, blob)
-        return join_pieces(
-            _open_results(self.key.group(number), groups[number], places)
-            for number, places in enumerate(_groups_of(self.part))
-        )
+        groups, places = _open_output(self.part, self.key.outer, blob), _groups_of(self.part)
+        keys = [self.key.group(number) for number in range(len(groups))]
+        with suppress(Invalid):  # Reading the groups singly finds the first unreadable one.
+            texts = [decrypt(key.for_results, it) for key, it in zip(keys, groups, strict=True)]
+            if results := decode_even_groups(texts, [len(it) for it in places]):
+                return results
+        return join_pieces(map(_open_results, keys, groups, places))
 
 
 def encrypt_state(outer: LayerKey, state: bytes) -> bytes:

@@ -7,6 +7,7 @@ value of its result is. A part `in_columns` has the same rows in the blob of `co
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Annotated, Any, Final, Self
 
 from compute.batch.sequences import PackedSequence
@@ -20,6 +21,7 @@ _ARRAY: Final = 0x80
 """CBOR begins an array as it writes its length, but with this bit."""
 _VALUES_MAX: Final = 1 << 20
 """Far more than the largest part has, so that only large blobs need to be counted."""
+_SHORT_VALUE_BYTES: Final = 64
 _Bytes = Annotated[bytes, Size(0, PART_BYTES_MAX)]
 
 
@@ -42,7 +44,8 @@ class EvenResults(PackedSequence[RowResult]):
         return len(self.values) // self.value_bytes
 
     def item(self, place: int) -> RowResult:
-        return RowResult(self.stretch(place, place + 1).values)
+        start = place * self.value_bytes
+        return RowResult(self.values[start : start + self.value_bytes])
 
     def stretch(self, start: int, stop: int) -> Self:
         size = self.value_bytes
@@ -112,33 +115,67 @@ def decode_results(blob: bytes, count: int) -> Sequence[RowResult]:
     return _decode_even(blob, count) or _decode(_Results, blob, count)
 
 
+def decode_even_groups(blobs: Sequence[bytes], counts: Sequence[int]) -> EvenResults | None:
+    """Read the plain arrays of many small groups at once, which is much faster than singly.
+
+    None unless all are even results of one length. Then `decode_results` tells more.
+    """
+    entries, steps = [], set()
+    for blob, count in zip(blobs, counts, strict=True):
+        if not blob.startswith(head := _array_head(count)):
+            return None
+        entries.append(blob[len(head) :])
+        steps.add(divmod(len(entries[-1]), count))
+    if len(steps) != 1 or steps.pop()[1]:
+        return None
+    return _decode_even(_array_head(sum(counts)) + b"".join(entries), sum(counts))
+
+
 def _encode_even(results: EvenResults) -> bytes:
     """The same bytes as from single results: each value stands in the same frame."""
     values, size = results.values, results.value_bytes
     before, after = _frame(size)
-    single = [values[start : start + size] for start in range(0, len(values), size)]
-    return _array_head(len(results)) + before + (after + before).join(single) + after
+    step = len(before) + size + len(after)
+    entries = bytearray(before + bytes(size) + after) * len(results)
+    for in_values, in_entries in _pair_slices(len(results), size, len(before), step):
+        entries[in_entries] = values[in_values]
+    return _array_head(len(results)) + entries
 
 
 def _decode_even(blob: bytes, count: int) -> EvenResults | None:
     """None unless `_encode_even` gives exactly this blob."""
     with suppress(Invalid):
-        head = len(_array_head(count))
-        step = (len(bound_part(blob)) - head) // count
-        if size := len(schema.decode_as(RowResult, blob[head : head + step], len(blob)).value):
-            starts = range(head + len(_frame(size)[0]), len(blob), step)[:count]
-            results = EvenResults(b"".join([blob[at : at + size] for at in starts]), size)
-            if len(results) == count and _encode_even(results) == blob:
+        entries = bound_part(blob)[len(_array_head(count)) :]
+        step, rest = divmod(len(entries), count)
+        size = len(schema.decode_as(RowResult, entries[:step], len(blob)).value)
+        if size and not rest:
+            values = bytearray(count * size)
+            for in_values, in_entries in _pair_slices(count, size, len(_frame(size)[0]), step):
+                values[in_values] = entries[in_entries]
+            if _encode_even(results := EvenResults(bytes(values), size)) == blob:
                 return results
     return None
 
 
+def _pair_slices(count: int, size: int, start: int, step: int) -> list[tuple[slice, slice]]:
+    """Match the bytes of values that follow one another with those of values `step` bytes apart.
+
+    Long values are copied one by one. Of short ones, a slice takes the same byte of all.
+    """
+    if size <= min(count, _SHORT_VALUE_BYTES):
+        return [(slice(at, None, size), slice(start + at, None, step)) for at in range(size)]
+    starts = zip(range(0, count * size, size), range(start, count * step, step), strict=True)
+    return [(slice(near, near + size), slice(far, far + size)) for near, far in starts]
+
+
+@lru_cache(16)
 def _frame(value_bytes: int) -> tuple[bytes, bytes]:
     value = bytes(value_bytes)
     before, _, after = schema.encode(RowResult(value)).rpartition(value)
     return before, after
 
 
+@lru_cache(16)
 def _array_head(count: int) -> bytes:
     first, *others = schema.encode_as(_Count, count)
     return bytes([first | _ARRAY, *others])

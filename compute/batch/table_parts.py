@@ -43,9 +43,10 @@ from p2p_aios.tables.unpacking import PlainFile
 BROKEN: Final = ""
 """An added column, which is true in broken rows. No column of a file has this name."""
 GAP_ROWS_MAX: Final = 1 << 16
-_SEARCHED_BYTES: Final = 4 << 20
-_LONG_DIGITS: Final = b"0" * 16
-_DIGITS_AS_ZERO: Final = bytes.maketrans(b"123456789", b"0" * 9)
+_SEARCHED_BYTES: Final = 1 << 18
+"""A piece of this size stays in the processor's cache."""
+_LONG_DIGITS: Final = 16
+"""A power of two, as `_has_long_run` needs."""
 _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 """Each with the places of its broken rows, which are empty."""
 
@@ -136,9 +137,19 @@ def needs_keeping_apart(path: Path, options: TableOptions) -> bool:
 def _may_have_long_digits(path: Path, options: TableOptions) -> bool:
     """Searching the bytes of a CSV file takes a tenth of the time of parsing it."""
     with open_plain(path, options, []) as (file, form):
-        starts, length = range(0, file.size, _SEARCHED_BYTES), _SEARCHED_BYTES + len(_LONG_DIGITS)
-        pieces = (file.read(start, min(file.size, start + length)) for start in starts)
-        return form != "csv" or any(_LONG_DIGITS in it.translate(_DIGITS_AS_ZERO) for it in pieces)
+        starts, length = range(0, file.size, _SEARCHED_BYTES), _SEARCHED_BYTES + _LONG_DIGITS
+        pieces = (file.read(start, start + length) for start in starts)
+        return form != "csv" or any(map(_has_long_run, pieces))
+
+
+def _has_long_run(data: bytes) -> bool:
+    """Tell whether `_LONG_DIGITS` digits follow one another. Each step doubles the runs."""
+    octets = np.frombuffer(data, np.uint8)
+    begins_run, length = (octets >= ord("0")) & (octets <= ord("9")), 1
+    while length < _LONG_DIGITS:
+        begins_run = begins_run[:-length] & begins_run[length:]
+        length *= 2
+    return bool(begins_run.any())
 
 
 def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:

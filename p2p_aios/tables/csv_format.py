@@ -39,6 +39,10 @@ class CsvFormat:
 
     def end_of(self, block: bytes) -> int:
         """Where the last whole record ends; 0 if there is none."""
+        if self.quotes is False or b'"' not in block:
+            # A CR at the very end may still get its LF.
+            last = block.rfind(b"\n")
+            return max(last, block.rfind(b"\r", last + 1, -1)) + 1
         ends = line_ends(block)
         ends = _outside(ends, self._quotes_of(block)) if len(ends) else ends
         return int(ends[-1]) + 1 if len(ends) else 0

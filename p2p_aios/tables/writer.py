@@ -69,7 +69,7 @@ class CsvWriter:
 
     def _cells(self, name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
         texts = cell_texts(column)
-        if not is_text(column.type):
+        if not is_text(column.type) or column.null_count == len(column):
             return texts
         if formulas := pc.sum(_is_formula(texts)).as_py():
             self._formulas[name] = self._formulas.get(name, 0) + formulas

@@ -2,6 +2,7 @@
 
 import json
 import pickle
+from itertools import chain
 from itertools import count as counting
 from random import Random
 from types import SimpleNamespace
@@ -10,11 +11,24 @@ import pyarrow as pa
 import pyarrow.csv
 import pytest
 
-from compute.batch import reading
+from compute.batch import reading, table_parts
 from compute.batch.api import ReadingOptions, choose_model, encode_row, read_blocks
 from compute.batch.calculating import answer_rows
-from compute.batch.column_rows import PACKED_COLUMNS_MAX, ColumnRows, decode_columns, encode_columns
-from compute.batch.parts import EvenResults, RowResult, decode_results, decode_rows, encode_results
+from compute.batch.column_rows import (
+    PACKED_COLUMNS_MAX,
+    ColumnRows,
+    decode_columns,
+    encode_columns,
+    encode_groups,
+)
+from compute.batch.parts import (
+    EvenResults,
+    RowResult,
+    decode_even_groups,
+    decode_results,
+    decode_rows,
+    encode_results,
+)
 from compute.batch.sequences import PieceReader
 from compute.sdk.batches import open_batch
 from compute.verify import batch_audit
@@ -61,7 +75,12 @@ def test_rows_are_the_same_in_each_form(seed):
     names = chance.sample(TEXTS, chance.randint(1, 4))
     records = [{name: chance.choice(TEXTS) for name in names} for _ in range(1 + seed**2)]
     single, table = [*map(encode_row, records)], pa.Table.from_pylist(records)
-    for rows in map(ColumnRows.of, (table, coded(table))):
+    cells = [[cell.encode() for cell in record.values()] for record in records]
+    groups = [b"\xff".join(chain(*cells[at : at + 5])) for at in range(0, len(cells), 5)]
+    chunked = pa.concat_tables([coded(table[:2]), coded(table)[2:2], coded(table)[2:]])
+    for rows in map(ColumnRows.of, (table, coded(table), chunked)):
+        assert encode_groups(rows, 5) == (tuple(name.encode() for name in names), groups)
+        assert (list(rows[:0]), rows[:0].joined) == ([], b"")
         assert (list(rows), rows[-1], rows.joined) == (single, single[-1], b"".join(single))
         assert rows.sizes.tolist() == [*map(len, single)]
         assert encode_columns(rows) == encode_columns(single)
@@ -129,6 +148,30 @@ def test_even_results_have_the_bytes_of_single_ones(size, count):
     for wrong in blob[:-1], blob + b"\0", b"", blob[:-1] + b"\0":
         with pytest.raises(Invalid, match="part_malformed"):
             decode_results(wrong, count)
+
+
+def test_groups_are_read_at_once_only_if_each_is_sound_alone():
+    results = EvenResults(bytes(range(40)), 8)
+    first, last = encode_results(results[:3]), encode_results(results[3:])
+    assert decode_even_groups([first, last], [3, 2]) == results
+    with_cut = encode_results([results[3], RowResult(results[4].value, is_cut=True)])
+    for blobs in (
+        [first, with_cut],
+        [first, encode_results(EvenResults(bytes(8), 4))],
+        [first + last[1:13], last[:1] + last[13:]],
+        [first[:-1], last[:1] + first[-1:] + last[1:]],
+        [last[:1] + first[1:], first[:1] + last[1:]],
+        [first[:1], last[:1]],
+    ):
+        assert decode_even_groups(blobs, [3, 2]) is None
+
+
+@pytest.mark.parametrize("digits", [15, 16])
+@pytest.mark.parametrize("blanks", [0, 7, 24])
+def test_long_numbers_are_found_across_the_searched_pieces(tmp_path, monkeypatch, digits, blanks):
+    monkeypatch.setattr(table_parts, "_SEARCHED_BYTES", 32)
+    (source := tmp_path / "new.csv").write_text(f"a,b\nx{' ' * blanks},{'9' * digits}")
+    assert table_parts.needs_keeping_apart(source, ReadingOptions().table) == (digits == 16)
 
 
 def test_a_row_in_columns_has_the_result_that_a_validator_gets_for_it_alone(model):
