@@ -16,14 +16,14 @@ from p2p_aios.ledger.compute.queries import BatchOffer
 from p2p_aios.types.batches import AUDITED_ONE_ROW_OF, PART_BYTES_MAX
 
 PART_S: Final = 5
-"""Seconds of one core."""
+"""The seconds of work on one core that a usual part has at least."""
 CORES_MAX: Final = 20
-"""Parts grow up to so many cores. The usual bond covers them, and the longest window still lets a
-slow worker with one core deliver."""
+"""The most cores for which a part grows. The usual bond covers such a part, and the longest window
+still lets a slow worker with one core deliver."""
 SLOW_PART_S: Final = 30
-"""Validators repeat at least one row of each part. So slow rows get longer parts."""
+"""The seconds of work in a part of slow rows. It is longer, since each audit repeats a row."""
 BROUGHT_MIB_MS: Final = 10
-"""Work for each MiB of a brought model, in each part, since any may be the first of its worker."""
+"""The work of loading a MiB of a brought model. Each part pays it: any may be a worker's first."""
 _BYTES_MAX: Final = PART_BYTES_MAX // 2
 _WHOLE: Final = 1 << 32
 """The shares that fill a part."""
@@ -32,7 +32,7 @@ _Sums = NDArray[np.int64]
 
 
 class EstimatedRows(Protocol):
-    """What the division needs of a `RowSpool`."""
+    """What the division needs of a `RowSpool`, which explains both members."""
 
     @property
     def rows_max(self) -> int: ...
@@ -74,7 +74,7 @@ def divide_rows(
 def usual_part_s(workers: Sequence[BatchOffer], terms: BatchTerms) -> float:
     """Choose the seconds of work in a part.
 
-    It holds its place for some blocks, so short ones would leave many cores idle.
+    A part holds its place for some blocks, so short ones would leave many cores idle.
     It fits the cores and half of the cover of the strongest worker, so a further one never makes
     parts shorter, and thus dearer. If two workers calculate it, it fits the second one.
     A confidential part has twice the work for each core: no audit waits for it, and the chain's

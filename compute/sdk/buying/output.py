@@ -1,7 +1,4 @@
-"""Writes the output of a batch while its parts arrive, or the finished rows of one that has ended.
-
-The output gets its name only when it is whole. Until then, the journal has all paid results.
-"""
+"""Writes the output of a batch while its parts arrive, or the finished rows of one that ended."""
 
 import glob
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -38,7 +35,7 @@ from p2p_aios.units import Address, Amount, Hash
 
 @dataclass(frozen=True, slots=True)
 class BatchSummary:
-    """Of all runs that the batch took."""
+    """What a finished batch wrote and cost in all its runs. docs/reference/jobs.md explains it."""
 
     out: str
     record: str
@@ -49,25 +46,25 @@ class BatchSummary:
     audited_parts: int
     unaudited_parts: int
     repeated_parts: int
-    """Those that were paid again, because a result was distrusted or lost."""
+    """The number of parts that were paid again, because a result was distrusted or lost."""
     workers: tuple[Address, ...]
     struck: tuple[Address, ...]
     paid: Amount
     fees: Amount
     repeated_cost: Amount
-    """It is a part of `paid`."""
+    """How much of `paid` went to the repeated parts."""
     key_file: str | None = None
-    """Only a confidential batch has it, and the next three."""
+    """The file with the key of a confidential batch. A public one has none of these last fields."""
     checked_rows: int = 0
-    """Those that the buyer has calculated again."""
+    """The number of rows that the buyer has calculated again."""
     compared_rows: int = 0
-    """Those for which two workers have given the same result."""
+    """The number of rows for which two workers have given the same result."""
     disputes: tuple[PartDispute, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class FinishedRows:
-    """A file with a row for each of the input. A missing one has the error `row_missing`."""
+    """Describes the file of an unfinished batch, whose gaps have the error `row_missing`."""
 
     out: str
     rows: int
@@ -82,8 +79,11 @@ class _ResultsReplaced(Exception):
 
 @dataclass
 class BatchOutput:
+    """Writes the file `out`, which appears only when it is whole. The journal keeps the results."""
+
     out: str
     may_overwrite: bool
+    """Whether the user allows it to replace a file that exists."""
     task: RowTask
     options: ReadingOptions
     spool: RowSpool
@@ -127,7 +127,7 @@ class BatchOutput:
         return written
 
     def wake(self) -> None:
-        """Say that the journal may have new results."""
+        """Tell the waiting writer that the journal may have new results."""
         self._news.set()
         self._news = trio.Event()
 
@@ -152,7 +152,7 @@ class BatchOutput:
             self.journal.note_fact("partial", b"")
 
     def _arriving(self) -> Iterator[Sequence[RowResult]]:
-        """In the writer's thread. While parts are bought, only Trio's may use the journal."""
+        """Feed the writer's thread. While parts are bought, only Trio's may use the journal."""
         jobs, count = [], len(self.journal.parts)
         for number in range(count):
             job, blob = trio.from_thread.run(self._await_part, number)
@@ -192,7 +192,7 @@ class BatchOutput:
 
 
 def summarize(out: str, written: WrittenOutput, journal: PartJournal | None) -> BatchSummary:
-    """Sum up a written batch. journal: None for a local run."""
+    """Sum up a written batch. A local run has no journal."""
     parts = journal.parts if journal else []
     audited = sum(part.is_audited for part in parts)
     return BatchSummary(
@@ -207,7 +207,7 @@ def summarize(out: str, written: WrittenOutput, journal: PartJournal | None) -> 
 
 
 def name_taken(out: str) -> Invalid:
-    """Refuse an output that exists."""
+    """Make the error for an output that exists."""
     return Invalid("file_exists", f"{out} exists; name another --out, or add --overwrite")
 
 
@@ -224,7 +224,7 @@ def _noting_gaps(blocks: AnsweredBlocks, gaps: list[tuple[int, int]]) -> Answere
 
 
 def _remove_drafts(out: str) -> None:
-    """A killed run leaves one of `open_result`. No other run can write it: we have the journal."""
+    """Remove the drafts of killed runs. No other run writes one, because we hold the journal."""
     if not is_s3(out):
         for draft in Path(out).parent.glob(f".{glob.escape(Path(out).name)}.{'[0-9a-f]' * 16}"):
             draft.unlink(missing_ok=True)
