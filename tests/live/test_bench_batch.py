@@ -26,8 +26,9 @@ def test_bought_predictions_are_compared_with_local_ones(
     result, table = run_bench("batch.parts", options, print, None)
 
     figures = result["figures"]
+    assert figures["table_confidential_cpu_ratio"] > 0
     assert figures["table_same_bytes"] == figures["table_same_values"] == 1
     assert figures["table_parts"] == figures["table_price_ratio"] == 1
     assert 0 < figures["table_bytes_ratio"] < 1.5
-    assert sum(f"target_{name}" in result["peers"] for name in figures) == 5
+    assert sum(f"target_{name}" in result["peers"] for name in figures) == 6
     assert [column.header for column in table.columns] == ["figure", "AIOS", "predict", "target"]

@@ -17,6 +17,7 @@ TARGETS: Final = {
     "cpu_ratio": 1.25,
     "price_ratio": 1.1,
     "table_buyer_cpu_ratio": 2.0,
+    "table_confidential_cpu_ratio": 2.0,
     "table_local_cpu_ratio": 1.3,
     "table_bytes_ratio": 1.2,
     "table_memory_ratio": 1.2,

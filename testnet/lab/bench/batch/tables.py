@@ -78,7 +78,7 @@ async def _measure(commands: _AdultCommands, rows: int, keys: Sequence[KeyPair])
     layout, run_job = commands.timer.layout, commands.run_job
     small, *_ = [commands.write(name, count) for name, count in SMALL_JOBS.items()]
     await commands.predict(small)  # A first run may have to compile.
-    peer, local, bought = [], [], []
+    peer, local, bought, confidential = [], [], [], []
     async with open_local_network(NetworkSpec(root=layout.root)) as network:
         client, plan = network.client, network.plan
         paying = ("--yes", f"--rpc={plan.nodes[0].url}", f"--key={layout.wallet('alice')}")
@@ -91,6 +91,8 @@ async def _measure(commands: _AdultCommands, rows: int, keys: Sequence[KeyPair])
                     peer.append(await commands.predict(source))
                     local.append(await run_job("local", source, "--local"))
                     bought.append(await run_job("bought", source, *paying, **roles))
+                    options = (*paying, "--confidential")
+                    confidential.append(await run_job("confidential", source, *options, **roles))
                 stored_bytes = await _count_stored_bytes(client, bought[-1].out)
                 large_source = commands.write("large file.csv", GROWTH * rows)
                 large = await run_job("bought", large_source, *paying, **roles)
@@ -100,6 +102,8 @@ async def _measure(commands: _AdultCommands, rows: int, keys: Sequence[KeyPair])
     figures = {
         "table_buyer_cpu_s": _median_s(bought),
         "table_buyer_cpu_ratio": _median_s(bought) / _median_s(peer),
+        "table_confidential_cpu_s": _median_s(confidential),
+        "table_confidential_cpu_ratio": _median_s(confidential) / _median_s(peer),
         "table_local_cpu_s": _median_s(local),
         "table_local_cpu_ratio": _median_s(local) / _median_s(peer),
         "table_worker_cpu_s": _median_s(bought, "worker"),
@@ -110,7 +114,7 @@ async def _measure(commands: _AdultCommands, rows: int, keys: Sequence[KeyPair])
         "table_memory_mb": memory_mb,
         "table_memory_ratio": large.memory_mb["command"] / memory_mb,
         "table_price_ratio": price_ratio,
-        "table_same_bytes": all(map(TimedCommand.equals, bought, local)),
+        "table_same_bytes": all(map(TimedCommand.equals, bought + confidential, local + local)),
         "table_same_values": all(map(_has_values, (*bought, large), (*peer, large_peer))),
     }
     return figures, {"predict_table_buyer_cpu_s": _median_s(peer)}
