@@ -3,35 +3,38 @@
 It is one SQLite file, which also holds the results until the output is written. A batch has an
 entry for each part, and a training one for each trial. The chain refuses a second order of a
 training, so there the journal only finds the trials of an output, and counts their fees.
-Confidential orders are facts beside the entries: see `confidential.book` and `confidential.course`.
+Confidential orders, their outputs, their settlements and the starts of a training's parts are facts
+beside the entries. `core.records` has them all.
 """
 
 import errno
 import os
 import sqlite3
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import accumulate
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import Annotated, Any, Final, TypeVar
+from typing import Any, Final, TypeVar, assert_never
 from weakref import finalize
 
+from compute.sdk.buying.core import records
+from compute.sdk.buying.core.book import OrderBook, read_public_order
+from compute.sdk.buying.core.records import BatchCost as BatchCost
+from compute.sdk.buying.core.records import Judgement, Order, PartStart, Write
+from compute.sdk.buying.core.records import PartEntry as PartEntry
+from compute.sdk.buying.prices import count_spent
 from p2p_aios.codec import schema
-from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
-from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.system.files import make_parents, try_lock
 from p2p_aios.system.paths import find_home
 from p2p_aios.system.refusal import reason
 from p2p_aios.tables.s3 import full_name as full_name
 from p2p_aios.tables.s3 import is_s3
-from p2p_aios.types.compute import SubmitJob
-from p2p_aios.types.transaction import Transaction, TransactionBody
-from p2p_aios.types.views import Natural
+from p2p_aios.types.transaction import transaction_id
 from p2p_aios.units import Address, Amount, Cid, Hash
 
 JOURNAL_SUFFIX: Final = ".parts"
@@ -41,54 +44,8 @@ _CREATING: Final = "".join(f"CREATE TABLE {table} (key PRIMARY KEY, value);" for
 _APPLICATION: Final = int.from_bytes(b"AIOS")
 _GROWTH_BYTES: Final = 1 << 16
 """What a change may add to the file beside its results."""
-_NOTHING: Final = Amount(0)
 _COSTS: Final = ("paid", "fees", "locked")
 _Record = TypeVar("_Record")
-
-
-@dataclass(frozen=True, slots=True)
-class PartEntry:
-    """What the buyer knows of a part of a batch, or of a trial."""
-
-    offset: Natural
-    """Not read. Journals of 0.13.1 have it."""
-    rows: Natural
-    work_ms: Natural
-    """An estimate, for one core."""
-    job: Hash | None = None
-    """None while it has to be ordered."""
-    signed: Annotated[bytes, Size(0, 1 << 16)] = b""
-    """The transaction of the job, until its cost is counted."""
-    worker: Address | None = None
-    """Who was paid for the job."""
-    is_audited: bool = False
-    is_fetched: bool = False
-    struck: Annotated[tuple[Address, ...], Size(0, 1024)] = ()
-    """Workers whose output for it was wrong."""
-    fees: Amount = _NOTHING
-    paid: Amount = _NOTHING
-    lost: Amount = _NOTHING
-    """What of `paid` went to results that were thrown away."""
-
-    def read_signed(self) -> TransactionBody:
-        """Decode its signed transaction."""
-        return schema.decode(Transaction, self.signed, vocabulary=RULEBOOK.vocabulary).body
-
-    @property
-    def locked(self) -> Amount:
-        """The payment of its order, until its cost is counted."""
-        order = self.read_signed().action if self.signed else None
-        return order.payment if isinstance(order, SubmitJob) else _NOTHING
-
-
-@dataclass(frozen=True, slots=True)
-class BatchCost:
-    """What all runs have spent, as far as they have seen. The sum is an upper bound."""
-
-    paid: Amount
-    fees: Amount
-    locked: Amount
-    """The payments of open orders."""
 
 
 class JournalUnwritable(Unavailable):
@@ -123,11 +80,40 @@ class PartJournal:
         """Count the rows before a part."""
         return self._first_rows[number]
 
-    def find_unordered(self) -> int | None:
-        """Find the first part that has to be ordered."""
-        while self._ordered < len(self.parts) and self.parts[self._ordered].job:
-            self._ordered += 1
-        return self._ordered if self._ordered < len(self.parts) else None
+    def read_book(self) -> OrderBook:
+        """Give the core its own copy of the parts and the orders. Raises Corrupt."""
+        if self.is_confidential:
+            orders = [*map(self._without_oversized, self.read_records("order ", Order))]
+            pending = self.read_records("sent ", PartEntry)
+        elif self.read("fact", "chain"):  # It is a training.
+            orders, pending = [], [part for part in self.parts if part.signed]
+        else:
+            ordered = enumerate(self.parts)
+            orders = [read_public_order(number, it, it.job) for number, it in ordered if it.job]
+            pending = []
+        by_id = {transaction_id(entry.read_signed()): entry for entry in pending}
+        spent = count_spent(self.cost())
+        return OrderBook(self.parts, orders, by_id, spent, is_confidential=self.is_confidential)
+
+    def store(self, writes: Sequence[Write]) -> None:
+        """Make the changes of one step of the core, all or none."""
+        with self.together():
+            for write in writes:
+                self._write(write)
+
+    def load_output(self, job: Hash) -> bytes:
+        """Read the encrypted output of an active order. Empty if there is none."""
+        return self.read("fact", f"output {job.hex()}")
+
+    def read_bound(self) -> Amount | None:
+        """Read the `max_cost` of the last run."""
+        stored = self.read("fact", "max_cost")
+        return Amount(int(stored)) if stored else None
+
+    def note_bound(self, max_cost: Amount | None) -> None:
+        """Store the `max_cost` of a run that begins now, which a later cancellation keeps too."""
+        if max_cost != self.read_bound():
+            self.note_fact("max_cost", b"" if max_cost is None else b"%d" % max_cost)
 
     def add_fee(self, fee: int) -> None:
         """Count the fee of a transaction that orders no part."""
@@ -172,20 +158,7 @@ class PartJournal:
     def note(self, number: int, results: bytes = b"", **changes: Any) -> None:
         """Change fields of an entry, and replace its results."""
         part = replace(self.parts[number], is_fetched=bool(results), **changes)
-        with self._changing(len(results)):
-            self._put("part", number, schema.encode(part))
-            self._put("results", number, results)
-        self._count(number, -1)
-        self.parts[number] = part
-        self._count(number, 1)
-
-    def add_part(self, part: PartEntry) -> None:
-        """Append an entry."""
-        with self._changing():
-            self._put("part", len(self.parts), schema.encode(part))
-        self.parts.append(part)
-        self._first_rows.append(self._first_rows[-1] + part.rows)
-        self._count(len(self.parts) - 1, 1)
+        self.store([records.PutPart(number, part, results)])
 
     def note_fact(self, name: str, value: bytes) -> None:
         """Store a value that concerns the whole work."""
@@ -193,6 +166,7 @@ class PartJournal:
             self._put("fact", name, value)
 
     def drop_fact(self, name: str) -> None:
+        """Forget a value that concerns the whole work."""
         with self._changing():
             self._database.execute("DELETE FROM fact WHERE key = ?", (name,))
 
@@ -229,6 +203,51 @@ class PartJournal:
         with suppress(sqlite3.OperationalError):  # It only frees space, and needs some for that.
             self._database.execute("VACUUM")
 
+    def _write(self, write: Write) -> None:
+        match write:
+            case records.PutPart(number, entry, results):
+                self._put_part(number, entry, results)
+            case Order(job):
+                self.note_fact(f"order {job.hex()}", schema.encode(write))
+                if not write.is_active:
+                    self.drop_fact(f"output {job.hex()}")
+            case records.PutOutput(job, blob):
+                self.note_fact(f"output {job.hex()}", blob)
+            case records.PutSettlement(id, b""):
+                self.drop_fact(f"sent {id.hex()}")
+            case records.PutSettlement(id, signed):
+                self.note_fact(f"sent {id.hex()}", schema.encode(PartEntry(0, 0, 0, id, signed)))
+            case records.AddCost(paid, fees, locked):
+                self.add_cost(paid=paid, fees=fees, locked=locked)
+            case records.PutState(cid, blob):
+                self.keep_blob(cid, blob)
+            case PartStart(number):
+                self.note_fact(f"start {number}", schema.encode(write))
+            case _:
+                assert_never(write)
+
+    def _put_part(self, number: int, part: PartEntry, results: bytes | None) -> None:
+        with self._changing(len(results or b"")):
+            self._put("part", number, schema.encode(part))
+            if results is not None:
+                self._put("results", number, results)
+        if number == len(self.parts):
+            self.parts.append(part)
+            self._first_rows.append(self._first_rows[-1] + part.rows)
+        else:
+            self._count(number, -1)
+            self.parts[number] = part
+        self._count(number, 1)
+
+    def _without_oversized(self, order: Order) -> Order:
+        """AIOS 0.14.0 has kept outputs that cannot be shown. They count as absent."""
+        is_disputable = order.is_open and order.judgement is not Judgement.ACCEPTED
+        if not (is_disputable and order.output) or order.shown_rows:
+            return order
+        if order.admits(order.output, self.load_output(order.job)):
+            return order
+        return replace(order, output=None, judgement=Judgement.UNCHECKED)
+
     def _load(self) -> None:
         self._other = {name: int(self.read("fact", name) or 0) for name in _COSTS}
         stored = self._database.execute("SELECT value FROM part ORDER BY key")
@@ -242,10 +261,8 @@ class PartJournal:
 
     def _take(self, parts: list[PartEntry]) -> None:
         self.parts = parts
-        self.open_parts: set[int] = set()
-        """Those that are ordered, and whose results are still missing."""
         self.fetched_parts = self.fetched_rows = 0
-        self._paid = self._fees = self._locked = self._ordered = 0
+        self._paid = self._fees = self._locked = 0
         self._first_rows = array("q", accumulate((part.rows for part in parts), initial=0))
         for number in range(len(parts)):
             self._count(number, 1)
@@ -259,10 +276,6 @@ class PartJournal:
         if part.is_fetched:
             self.fetched_parts += sign
             self.fetched_rows += sign * part.rows
-        elif part.job:
-            self.open_parts ^= {number}
-        else:
-            self._ordered = min(self._ordered, number)
 
     @contextmanager
     def _changing(self, size: int = 0) -> Iterator[None]:

@@ -4,21 +4,45 @@ A worker takes payments from its lowest price up to what its bond covers. Defaul
 to what workers ask: a few strangers could then set the price of every run that does not ask first.
 """
 
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from statistics import median_low
 from typing import Final
 
+from compute.sdk.buying.core.records import NOBODY, PartEntry
+from compute.sdk.buying.prices import PAY_PER_FEE, PRICE_PER_S, BatchTerms, JobTariff
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, WorkerView
 from p2p_aios.sdk.chapters import ADOPTING
+from p2p_aios.types.compute import WorkerCondition
 from p2p_aios.types.engines import EngineSpec
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, TABLES_ONLY, PretrainedBase
-from p2p_aios.units import Address, Amount
+from p2p_aios.types.trainings import TRAINING_SEATS
+from p2p_aios.units import Address, Amount, Hash, format_amount
 
-_NOBODY: Final = Address(b"")
-_OLDEST_OFFER: Final = BatchOffer(_NOBODY, _NOBODY, 0, 0, 0, Amount(0), 0)
+DRAWN: Final = (WorkerCondition.READY, WorkerCondition.MISSED)
+"""The conditions in which a worker can be drawn for a training."""
+_OLDEST_OFFER: Final = BatchOffer(NOBODY, NOBODY, 0, 0, 0, Amount(0), 0)
 _BEST_OFFERS: Final = {3: _OLDEST_OFFER, 4: replace(_OLDEST_OFFER, arithmetic=2)}
 """The most that a worker can state in each version of `compute` that has no lists of engines."""
+
+
+@dataclass(frozen=True, slots=True)
+class OrderedWork:
+    """What all parts of a job have in common."""
+
+    id: Hash
+    """The id that they name on the chain."""
+    spec: EngineSpec
+    title: str
+    """The name of the model, for messages."""
+    slowness: int = 1
+    """How many times its estimate a part may take."""
+    has_columns: bool = False
+    """Whether its rows may travel in columns."""
+    window_blocks: int = 0
+    """The window that all parts need. 0 if that of each follows from its own work."""
 
 
 def asked_price(worker: BatchOffer | WorkerView, fee: Amount, account: Address | None) -> Amount:
@@ -104,3 +128,84 @@ def explain_engine(spec: EngineSpec, title: str, version: int, offers: BatchOffe
     if offers and any(offer.runs(spec) for offer in offers.workers) and not offers.audits(spec):
         return f"too few validators list {engine}, so nobody would check the workers; {remedy}"
     return f"the running workers for {title} do not list {engine}; {remedy}"
+
+
+def require_workers(
+    task: OrderedWork, version: int, offers: BatchOffers, struck: Collection[Address], payment: int
+) -> list[BatchOffer]:
+    """List the workers that run a task. One of their bonds must cover the payment.
+
+    version: of `compute`. Raises Invalid: `no_worker`, `base_not_accepted`, `model_not_accepted`.
+    """
+    spec, title = task.spec, task.title
+    explain = partial(explain_engine, spec, title, version, offers)
+    workers = [offer for offer in offers.workers if offer.address not in struck]
+    if version >= needed_version(spec):
+        require_opt_ins(offers, spec.brought_mib, title)
+    if not workers and version >= needed_version(spec):
+        others = ", except those that have cheated" if struck else ""
+        model = "MODEL" if spec.fetched_base else TABLES_ONLY
+        raise Invalid(
+            "no_worker",
+            f"no worker takes batches of {title}{others}; start one with "
+            f"`aios worker join --allow-batch {model}` and let it "
+            "warm up until it says `waiting for work`, or calculate here with --local"
+            + advise_allowing(spec.fetched_base),
+        )
+    only_here = "this batch runs only with --local now"
+    if not (workers := [offer for offer in workers if offer.runs(spec)]):
+        raise Invalid("no_worker", f"{only_here}: {explain()}")
+    require_audits(offers, title)
+    if not offers.audits(spec):
+        raise Invalid("base_not_accepted", f"{only_here}: {explain()}")
+    if (cover := max(offer.cover for offer in workers)) < payment:
+        raise Invalid(
+            "no_worker",
+            f"a part pays {format_amount(Amount(payment))} AIOS, but no worker's bond covers "
+            f"more than {format_amount(Amount(cover))}; lower --price or --part-rows, or start "
+            "a worker with a higher --bond",
+        )
+    return workers
+
+
+def advise_price(parts: Sequence[PartEntry], workers: Sequence[BatchOffer]) -> str:
+    """Name the lowest price at which each unordered part finds a worker."""
+    by_rows = {part.rows: part for part in parts if not part.job}
+    for asked in sorted({offer.price_min for offer in workers}):
+        price = Amount(-(-1000 * asked // min(by_rows)))
+        payments = map(BatchTerms(price).payment, by_rows.values())
+        if price and all(find_takers(workers, payment) for payment in payments):
+            return f"--price {format_amount(price)} would do, which is for 1,000 rows"
+    return "no one --price suits all parts, so see `aios worker list`, and change --part-rows"
+
+
+def choose_payment(
+    part_ms: int, payment: Amount | None, tariff: JobTariff, workers: Sequence[BatchOffer]
+) -> Amount:
+    """Check a payment, or find the usual one. Raises Invalid: `price_too_low`, `no_worker`."""
+    fees = Amount(2 * tariff.receipt_fee)  # to seal, and to reveal
+    if payment is None:
+        wanted = PRICE_PER_S * part_ms // 1000 + PAY_PER_FEE * fees
+        # A payment that only the highest covers reach would give their owner both seats.
+        payment = Amount(min(wanted, median_low(list_covers(workers, wanted) or [wanted])))
+    if payment > fees and _fills_seats(workers, payment):
+        return payment
+    pays = f"a part pays {format_amount(payment)} AIOS"
+    if payment > (cover := sorted(offer.cover for offer in workers)[-TRAINING_SEATS]):
+        why = f"no two workers have bonds that cover more than {format_amount(cover)}"
+        raise Invalid("no_worker", f"{pays}, but {why}; lower --price")
+    if payment > fees:
+        why = "no two workers whose bonds cover that ask so little"
+    else:
+        why = f"costs its worker up to {format_amount(fees)} in fees"
+    for price in sorted({Amount(max(offer.price_min, fees + 1)) for offer in workers}):
+        if _fills_seats(workers, price):
+            remedy = f"--price {format_amount(price)} would do"
+            break
+    else:
+        remedy = "no --price suits two workers, so see `aios worker list`, or use --local"
+    raise Invalid("price_too_low", f"{pays}, but {why}; {remedy}")
+
+
+def _fills_seats(workers: Sequence[BatchOffer], payment: Amount) -> bool:
+    return len(find_takers(workers, payment)) >= TRAINING_SEATS

@@ -1,26 +1,20 @@
-"""Follows ordered work on the chain, and says why it waits or has ended early."""
+"""Says why ordered work waits or has ended early, and what helps."""
 
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
-import trio
-
+from compute.sdk.buying.confidential.terms import DisputeOutcome, PartDispute
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.compute.queries import GetJob, JobView, ListJobs
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JOB_CANCELLED, JOB_DECLINED, JobDecline
-from p2p_aios.ledger.compute.trainings.progress import TrainingProgress, get_training_progress
-from p2p_aios.ledger.compute.trainings.queries import get_training, list_trainings
 from p2p_aios.ledger.compute.trainings.records import TrainingJob, TrainingStatus
 from p2p_aios.params import Params
-from p2p_aios.sdk.chapters import follows_chapter
-from p2p_aios.sdk.client import Client
+from p2p_aios.progress import ProgressEvent
 from p2p_aios.types.compute import DeclineReason
 from p2p_aios.types.trainings import TRAINING_SEATS
 from p2p_aios.units import Hash
 
-POLL_S: Final = 0.5
-"""The interval between blocks: a job cannot change faster."""
 _REMEDIES: Final = {
     "no_worker": "it found no two workers; see `aios worker list`",
     "deadline_missed": "too many of its workers were late or wrong; see `aios worker list`",
@@ -45,6 +39,13 @@ _DECLINES: Final = {
     ),
 }
 """What a worker says with each reason, and what helps."""
+_VERDICTS: Final = {
+    DisputeOutcome.STRUCK: "has lost its bond, and its open parts are refunded",
+    DisputeOutcome.REFUNDED: "keeps its bond, as too few validators agreed; the part is refunded",
+    DisputeOutcome.PAID: "is paid, since no verdict went against it; its result is discarded",
+    DisputeOutcome.WITHHELD: "has not given the validators its output; the part is refunded",
+    DisputeOutcome.SERVED: "has handed over its output, and is paid",
+}
 FULL_STORE: Final = "the node's store has no room for more blobs"
 FULL_QUEUE: Final = "all of the chain's places for jobs are taken"
 _LIMITS: Final = {
@@ -58,34 +59,6 @@ _LIMITS: Final = {
     "job_displaced": FULL_QUEUE,
 }
 """By code, because receipts, refunds and the refusals of released nodes have no trait for this."""
-_Work = TypeVar("_Work", JobView, TrainingJob)
-
-
-async def find_training(client: Client, id: Hash) -> TrainingJob | None:
-    """Read a training, or None if the chain has none with this id."""
-    try:
-        return await client.read(get_training, GetJob(id))
-    except Invalid as fault:
-        if fault.has(Trait.ABSENT) or not await follows_chapter(client, "compute", 4):
-            return None
-        raise
-
-
-async def find_progress(client: Client, id: Hash) -> TrainingProgress | None:
-    """Read for what a training waits, and who has declined it. None if the node is too old."""
-    try:
-        return await client.read(get_training_progress, GetJob(id))
-    except Invalid as fault:
-        if fault.has(Trait.ABSENT) or not await follows_chapter(client, "compute", 5):
-            return None
-        raise
-
-
-async def find_open_trainings(client: Client, after: Hash | None) -> Sequence[TrainingJob]:
-    """Read a page of the open trainings, by id."""
-    if not await follows_chapter(client, "compute", 4):
-        return ()
-    return await client.read(list_trainings, ListJobs(after))
 
 
 def is_open(work: JobView | TrainingJob) -> bool:
@@ -111,35 +84,6 @@ def had_no_turn(job: JobView) -> bool:
 def describe_limit(code: str | None) -> str:
     """Name the limit behind a refusal or a refund. Empty if waiting does not help against it."""
     return _LIMITS.get(code or "", "")
-
-
-async def read_again(client: Client, work: _Work) -> _Work:
-    """Read the newest state of a job or a training."""
-    if isinstance(work, JobView):
-        return await client.job(work.id)
-    return await client.read(get_training, GetJob(work.id))
-
-
-async def await_ends(client: Client, ordered: Sequence[_Work], timeout_s: float) -> Sequence[_Work]:
-    """Read jobs or trainings again until all have ended, or the time is over."""
-    deadline_s = trio.current_time() + timeout_s
-    while True:
-        ordered = [await read_again(client, work) if is_open(work) else work for work in ordered]
-        if not any(map(is_open, ordered)) or trio.current_time() >= deadline_s:
-            return ordered
-        await trio.sleep(POLL_S)
-
-
-async def wait_for_training(client: Client, training: TrainingJob, timeout_s: float) -> TrainingJob:
-    """Wait for its last part. Raises Unavailable(`job_pending`), and as `explain_refund`."""
-    (training,) = await await_ends(client, [training], timeout_s)
-    if training.status.is_open:
-        raise Unavailable("job_pending", f"the training still runs after {timeout_s:g} s")
-    if training.status is TrainingStatus.REFUNDED:
-        progress = await find_progress(client, training.id)
-        declined = progress.declined if progress else ()
-        raise explain_refund(training, "the training", await client.params(), declined)
-    return training
 
 
 def explain_refund(
@@ -196,3 +140,16 @@ def advise_on_declines(declined: Sequence[JobDecline], option: str) -> str:
 def lacks_inputs(declined: Sequence[JobDecline]) -> bool:
     """Tell whether another upload may help the next worker."""
     return any(decline.reason is DeclineReason.INPUTS_MISSING for decline in declined)
+
+
+def describe_verdict(dispute: PartDispute) -> str:
+    """Say how a dispute has ended."""
+    name = format_address(dispute.worker)
+    return f"the dispute about part {dispute.part} has ended: {name} {_VERDICTS[dispute.outcome]}"
+
+
+def name_trial(event: ProgressEvent, number: int, trials: int, id: Hash) -> ProgressEvent:
+    """Add to an event which trial it is about. number: from 0."""
+    text = f"trial {number + 1} of {trials}: {event.text}" if trials > 1 else event.text
+    named = {"trial": number + 1, "trials": trials, "id": id.hex()}
+    return ProgressEvent(event.event, text, {**named, **event.figures})

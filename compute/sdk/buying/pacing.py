@@ -20,8 +20,6 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.types.retention import HOUR_S, UPLOAD_BYTES_MIN, Retention, UploadAllowance
 from p2p_aios.units import Cid
 
-PAUSE_BLOCKS_MAX: Final = 120
-"""Pauses double up to this, if their end is unknown. So often a node frees its store."""
 RETELLING_S: Final = 1800.0
 _HOURLY: Final = re.compile(r"may upload ([0-9]{1,18}) bytes in an hour")
 """A node of 0.13.1 names its quota only in its refusal."""
@@ -180,9 +178,6 @@ def fair_room(store: Retention) -> int:
     return max(store.quota_bytes // 2, store.needed_bytes + free // 8)
 
 
-def pinned_s(params: Params) -> float:
-    """Estimate for how long a node needs a blob after its last use."""
-    return (params.challenge_blocks + PAUSE_BLOCKS_MAX) * params.block_interval_ms / 1000
 
 
 def describe_quota(allowance: UploadAllowance) -> str:

@@ -3,30 +3,31 @@
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Final
 
 from compute.sdk.buying.confidential.terms import Confidentiality
-from compute.sdk.buying.journal import BatchCost, PartEntry, PartJournal
+from compute.sdk.buying.core.records import BatchCost, PartEntry
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.windows import CHECK_S_MAX, longest_window, panel_blocks
-from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import UNWRITTEN_BYTES
 from p2p_aios.params import Params
-from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.batches import PART_ROWS_MAX
 from p2p_aios.types.compute import CancelJob, SubmitJob
+from p2p_aios.types.confidential import DisputePart, PayParts
 from p2p_aios.types.pretrained import PretrainedBase
-from p2p_aios.units import AIOS, ZERO_HASH, Address, Amount, format_amount
+from p2p_aios.units import AIOS, ZERO_HASH, Amount, format_amount
 
 PRICE_PER_S: Final = AIOS // 100
 PAYMENT_MIN: Final = AIOS // 100
 PAY_PER_FEE: Final = 10
 """By default a part pays for its work, and so many times the fees of its order and its receipt."""
+PAUSE_BLOCKS_MAX: Final = 120
+"""Pauses double up to this, if their end is unknown. So often a node frees its store."""
 _ENVELOPE_BYTES: Final = 200
 """More than a transaction has beside its action."""
 _START_S: Final = 60
@@ -75,19 +76,19 @@ class BatchTerms:
         return Amount(-(-self.price * part.rows // 1000))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class JobTariff:
     """The fees of jobs under the rules that a chain follows."""
 
     params: Params
     editions: tuple[Edition, ...]
 
-    @property
+    @cached_property
     def version(self) -> int:
         """The version of the chapter `compute`."""
         return next(edition.version for edition in self.editions if edition.chapter == "compute")
 
-    @property
+    @cached_property
     def receipt_fee(self) -> Amount:
         """What a worker pays to deliver."""
         return Amount(RULEBOOK.fee_min(self.params, UNWRITTEN_BYTES))
@@ -96,6 +97,16 @@ class JobTariff:
     def cancel_fee(self) -> Amount:
         """The most that a buyer pays to cancel one order."""
         return self.fee(CancelJob(ZERO_HASH)) if self.version == 4 else Amount(0)
+
+    @cached_property
+    def paying_fee(self) -> Amount:
+        """What a buyer pays to settle one confidential order. Several together cost less."""
+        return self.fee(PayParts((ZERO_HASH,)))
+
+    @cached_property
+    def demanding_fee(self) -> Amount:
+        """What a buyer pays to demand the output of a confidential order."""
+        return self.fee(DisputePart(ZERO_HASH, None))
 
     def fee(self, action: Action) -> Amount:
         """Estimate the fee of an action, as a close upper bound."""
@@ -147,24 +158,6 @@ def approve_all(_payment: Amount, _fee: Amount) -> None:
     """Agree to every transaction: the default `OnOrder`."""
 
 
-def bound_cost(journal: PartJournal, terms: BatchTerms, approve: OnOrder) -> OnOrder:
-    """Put the check of `max_cost` before `approve`, for a run that begins now."""
-
-    def approve_within(payment: Amount, fee: Amount) -> None:
-        require_within(terms.max_cost, count_spent(journal.cost()), payment + fee, "the next part")
-        approve(payment, fee)
-
-    if terms.max_cost != read_bound(journal):  # A later cancellation keeps it too.
-        journal.note_fact("max_cost", b"" if terms.max_cost is None else b"%d" % terms.max_cost)
-    return approve if terms.max_cost is None else approve_within
-
-
-def read_bound(journal: PartJournal) -> Amount | None:
-    """Read the `max_cost` of the last run."""
-    stored = journal.read("fact", "max_cost")
-    return Amount(int(stored)) if stored else None
-
-
 def count_spent(cost: BatchCost) -> Amount:
     """Add up what counts against `max_cost`. Escrow does, until it has come back."""
     return Amount(cost.paid + cost.fees + cost.locked)
@@ -186,19 +179,6 @@ def require_within(max_cost: Amount | None, spent: Amount, more: int, what: str)
     )
 
 
-async def require_funds(client: Client, account: Address, cost: int, what: str) -> None:
-    """Refuse work that the account cannot pay. Raises Invalid(`funds_insufficient`)."""
-    if (balance := (await client.account(account)).balance) < cost:
-        raise Invalid(
-            "funds_insufficient",
-            f"the {what} needs {format_amount(Amount(cost))} AIOS with its fees, but the balance "
-            f"is {format_amount(balance)}; use another --key, or a lower --price",
-        )
-
-
-async def read_tariff(client: Client) -> JobTariff:
-    """Read the rules by which a chain charges for jobs now."""
-    _, genesis = await client.chain()
-    chapters = await client.read(list_chapters, NoParameters())
-    editions = tuple(dated.edition for dated in chapters.active)
-    return JobTariff(RULEBOOK.current_params(genesis.params, editions), editions)
+def pinned_s(params: Params) -> float:
+    """Estimate for how long a node needs a blob after its last use."""
+    return (params.challenge_blocks + PAUSE_BLOCKS_MAX) * params.block_interval_ms / 1000

@@ -1,5 +1,6 @@
 """What the parts of a training pay, how long they may take, and which workers fit them."""
 
+from compute.sdk.buying.offers import DRAWN, choose_payment
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,7 +27,6 @@ from p2p_aios.types.trainings import TRAINING_ARITHMETIC, TRAINING_SEATS, Submit
 from p2p_aios.units import Amount, Hash, format_amount
 
 _FETCHED_BYTES_PER_S: Final = 1 << 20
-DRAWN: Final = (WorkerCondition.READY, WorkerCondition.MISSED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,33 +165,5 @@ def describe_narrow_draw(workers: Sequence[BatchOffer], payment: Amount) -> str:
     )
 
 
-def choose_payment(
-    part_ms: int, payment: Amount | None, tariff: JobTariff, workers: Sequence[BatchOffer]
-) -> Amount:
-    """Check a payment, or find the usual one. Raises Invalid: `price_too_low`, `no_worker`."""
-    fees = Amount(2 * tariff.receipt_fee)  # to seal, and to reveal
-    if payment is None:
-        wanted = PRICE_PER_S * part_ms // 1000 + PAY_PER_FEE * fees
-        # A payment that only the highest covers reach would give their owner both seats.
-        payment = Amount(min(wanted, median_low(list_covers(workers, wanted) or [wanted])))
-    if payment > fees and _fills_seats(workers, payment):
-        return payment
-    pays = f"a part pays {format_amount(payment)} AIOS"
-    if payment > (cover := sorted(offer.cover for offer in workers)[-TRAINING_SEATS]):
-        why = f"no two workers have bonds that cover more than {format_amount(cover)}"
-        raise Invalid("no_worker", f"{pays}, but {why}; lower --price")
-    if payment > fees:
-        why = "no two workers whose bonds cover that ask so little"
-    else:
-        why = f"costs its worker up to {format_amount(fees)} in fees"
-    for price in sorted({Amount(max(offer.price_min, fees + 1)) for offer in workers}):
-        if _fills_seats(workers, price):
-            remedy = f"--price {format_amount(price)} would do"
-            break
-    else:
-        remedy = "no --price suits two workers, so see `aios worker list`, or use --local"
-    raise Invalid("price_too_low", f"{pays}, but {why}; {remedy}")
 
 
-def _fills_seats(workers: Sequence[BatchOffer], payment: Amount) -> bool:
-    return len(find_takers(workers, payment)) >= TRAINING_SEATS

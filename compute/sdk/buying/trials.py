@@ -287,8 +287,3 @@ def describe_part(
     )
 
 
-def name_trial(event: ProgressEvent, number: int, trials: int, id: Hash) -> ProgressEvent:
-    """Add to an event which trial it is about. number: from 0."""
-    text = f"trial {number + 1} of {trials}: {event.text}" if trials > 1 else event.text
-    named = {"trial": number + 1, "trials": trials, "id": id.hex()}
-    return ProgressEvent(event.event, text, {**named, **event.figures})

@@ -45,13 +45,6 @@ FAILURES_MAX: Final = 3
 dispute is tried only once in `SHOWING_BLOCKS`."""
 _PREFIX: Final = "sent "
 _OUR_TURN: Final = (CheckStage.CHECKING, CheckStage.SERVED)
-_VERDICTS: Final = {
-    DisputeOutcome.STRUCK: "has lost its bond, and its open parts are refunded",
-    DisputeOutcome.REFUNDED: "keeps its bond, as too few validators agreed; the part is refunded",
-    DisputeOutcome.PAID: "is paid, since no verdict went against it; its result is discarded",
-    DisputeOutcome.WITHHELD: "has not given the validators its output; the part is refunded",
-    DisputeOutcome.SERVED: "has handed over its output, and is paid",
-}
 
 
 @dataclass
@@ -296,10 +289,6 @@ class OrderSettler:
         self.tell(f"part {part} cannot be disputed now, and may be paid unchecked: {fault.message}")
 
 
-def describe_verdict(dispute: PartDispute) -> str:
-    """Say how a dispute has ended."""
-    name = format_address(dispute.worker)
-    return f"the dispute about part {dispute.part} has ended: {name} {_VERDICTS[dispute.outcome]}"
 
 
 def _jobs_of(entry: PartEntry) -> tuple[Hash, ...]:

@@ -17,7 +17,7 @@ class Confidentiality:
     workers: tuple[Address, ...] = ()
     """Only these get parts. By default any worker does, and anybody can become one."""
     check: float | None = None
-    """The share that the buyer calculates again, from 0 to 1: of the rows of each part, rounded
+    """The share that the buyer calculates again, from 0 to 1: of all rows of a batch, rounded
     up, or of the parts of a training. By default, as much as validators repeat of public work."""
     twice: bool = False
     """Whether a second worker calculates every row. A training always has two."""
@@ -65,7 +65,7 @@ class Confidentiality:
         return replace(self, twice=True)
 
     def count_sample(self, rows: int) -> int:
-        """Count the rows that the buyer draws from a part of this size."""
+        """Count the rows that the buyer draws from a batch of this size."""
         return max(self.row_share > 0, math.ceil(round(self.row_share * rows, 6)))
 
 
