@@ -19,10 +19,13 @@ aliases.attach_modules(
     batch_cancelling="buying.cancelling",
     batch_journal="buying.journal",
     batch_ledger="buying.signed",
-    batch_orders="buying.parts",
-    batch_prices="buying.prices buying.offers",
+    batch_orders="buying.parts buying.core.state buying.core.step",
+    batch_prices="buying.prices buying.offers buying.reading",
     batch_rows="buying.rows buying.division",
-    training_ledger="buying.outcomes buying.signed buying.cancelling buying.journal",
-    training_orders="buying.trials",
+    training_ledger=(
+        "buying.outcomes buying.reading buying.signed buying.cancelling buying.journal "
+        "buying.former"
+    ),
+    training_orders="buying.trials buying.core.trials",
     training_prices="buying.trial_prices",
 )

@@ -41,6 +41,7 @@ from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.confidential.terms import ConfidentialQuote as ConfidentialQuote
 from compute.sdk.buying.confidential.terms import DisputeOutcome as DisputeOutcome
 from compute.sdk.buying.confidential.terms import PartDispute as PartDispute
+from compute.sdk.buying.core.state import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.buying.journal import (
     JOURNAL_SUFFIX,
     BatchCost,
@@ -48,7 +49,6 @@ from compute.sdk.buying.journal import (
     journal_place,
     open_part_journal,
 )
-from compute.sdk.buying.orders import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.buying.output import BatchSummary as BatchSummary
 from compute.sdk.buying.output import FinishedRows as FinishedRows
 from compute.sdk.buying.output import name_taken

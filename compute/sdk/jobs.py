@@ -4,8 +4,8 @@ import trio
 
 from compute.sdk.buying.confidential.advice import describe_check
 from compute.sdk.buying.offers import asked_price
-from compute.sdk.buying.outcomes import POLL_S, advise_on_declines
-from compute.sdk.buying.prices import read_tariff
+from compute.sdk.buying.outcomes import advise_on_declines
+from compute.sdk.buying.reading import POLL_S, read_tariff
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.escrow import WAIT_BLOCKS_MAX

@@ -12,7 +12,8 @@ from typing import Final
 import trio
 
 from compute.sdk.buying.cancelling import Cancellation, cancel_jobs, require_submitter
-from compute.sdk.buying.outcomes import POLL_S, goes_on
+from compute.sdk.buying.outcomes import goes_on
+from compute.sdk.buying.reading import POLL_S
 from compute.sdk.jobs import read_part
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable

@@ -39,6 +39,7 @@ from compute.sdk.buying.cancelling import cancel_training
 from compute.sdk.buying.confidential import secrecy
 from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute
 from compute.sdk.buying.confidential.training import BoughtStates, ConfidentialTraining
+from compute.sdk.buying.core.state import BoughtTrial
 from compute.sdk.buying.journal import (
     BatchCost,
     PartEntry,
@@ -48,17 +49,15 @@ from compute.sdk.buying.journal import (
 )
 from compute.sdk.buying.limits import check_uploads
 from compute.sdk.buying.offers import find_takers
-from compute.sdk.buying.orders import name_public
-from compute.sdk.buying.outcomes import find_training, goes_on
+from compute.sdk.buying.outcomes import goes_on, name_public
 from compute.sdk.buying.prices import (
     JobTariff,
     OnOrder,
     approve_all,
     count_spent,
-    read_tariff,
-    require_funds,
     require_within,
 )
+from compute.sdk.buying.reading import find_training, read_tariff, require_funds
 from compute.sdk.buying.signed import count_fees, find_trials
 from compute.sdk.buying.trial_prices import TrainingQuote as TrainingQuote
 from compute.sdk.buying.trial_prices import (
@@ -67,7 +66,7 @@ from compute.sdk.buying.trial_prices import (
     find_trainers,
     write_training_order,
 )
-from compute.sdk.buying.trials import BoughtTrial, TrialOrders
+from compute.sdk.buying.trials import TrialOrders
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, require
@@ -314,7 +313,7 @@ class FileTraining:
                 fees += tariff.cancel_fee + (0 if is_counted else tariff.fee(trial.order))
             elif trial.is_open:
                 cancel_fees += tariff.cancel_fee
-        inputs = [trial.planned.work.blobs for trial in self._trials if trial.order]
+        inputs = [trial.work.blobs for trial in self._trials if trial.order]
         blobs = {cid: self.plan.blobs[cid] for cids in inputs for cid in cids}
         forecast = await check_uploads(client, tariff.params, blobs, self._warn, inputs)
         spent = count_spent(self.cost())
@@ -371,7 +370,7 @@ class FileTraining:
                         "restore them, or pay anew with another --attempt",
                     )
                 self._journal.note(number, job=id)
-            self._trials.append(BoughtTrial(number, planned, id, training))
+            self._trials.append(BoughtTrial(number, planned.work, id, training))
 
     async def _resume_legacy(self, client: Client, account: Address, terms: TrainingTerms) -> None:
         """Take an earlier release's plan if that is paid for. A model of 0.13.1 is trained anew."""
@@ -441,11 +440,11 @@ class FileTraining:
         if not due:
             return 0
         await check_training_data(client, key, self._source, terms.data, self.notes.append)
-        base, payments = due[0].planned.work.base, []
+        base, payments = due[0].work.base, []
         workers = await find_trainers(client, base, str(self.plan.options.base or ""))
         for trial in due:
             trial.order = self._find_sent(trial) or write_training_order(
-                self.plan, trial.planned, terms, tariff, workers
+                self.plan, self.plan.trials[trial.number], terms, tariff, workers
             )
             payments.append(trial.order.payment)
         warnings = filter(None, (describe_narrow_draw(workers, payment) for payment in payments))

@@ -30,31 +30,27 @@ from compute.batch.parts import RowResult
 from compute.sdk.buying.confidential import secrecy
 from compute.sdk.buying.confidential.batch import ConfidentialBatch
 from compute.sdk.buying.confidential.summary import add_orders, record_parts
+from compute.sdk.buying.core.pricing import list_affordable, list_present
+from compute.sdk.buying.core.state import Goal
+from compute.sdk.buying.core.step import CALCULATING, describe_phase
 from compute.sdk.buying.division import divide_rows
+from compute.sdk.buying.driver import Driver
 from compute.sdk.buying.journal import (
     BatchCost,
     PartJournal,
     full_name,
 )
-from compute.sdk.buying.orders import CALCULATING, BatchOrders
 from compute.sdk.buying.output import BatchOutput, BatchSummary, FinishedRows, summarize
 from compute.sdk.buying.parts import PartOrders
-from compute.sdk.buying.prices import (
-    BatchTerms,
-    OnOrder,
-    approve_all,
-    bound_cost,
-    read_bound,
-    read_tariff,
-)
-from compute.sdk.buying.quotes import BatchQuote, quote_batch
+from compute.sdk.buying.prices import BatchTerms, OnOrder, approve_all
+from compute.sdk.buying.quotes import BatchOrders, BatchQuote, quote_batch
+from compute.sdk.buying.reading import read_tariff
 from compute.sdk.buying.rows import RowSpool
 from compute.sdk.buying.versions import (
     bring_folder,
     describe_fallback,
     describe_lost_types,
     find_offered,
-    has_ended,
     list_begun,
     note_rules,
 )
@@ -200,11 +196,7 @@ class FileBatch:
         orders = await self._plan(client, terms)
         with secrecy.naming_open_parts(self._journal):
             return await quote_batch(
-                *(client, account, orders, self._journal, self._spool, terms),
-                rows=self._spool.input_rows,
-                is_written=self._is_written,
-                warn=self._warn,
-                price_only=price_only,
+                orders, account, is_written=self._is_written, warn=self._warn, price_only=price_only
             )
 
     async def run(
@@ -233,7 +225,7 @@ class FileBatch:
             for ending in ("written", "cancelled"):
                 if journal.read("fact", ending):
                     journal.note_fact(ending, b"")
-            await self._buy(client, key, terms, on_rows, bound_cost(journal, terms, approve))
+            await self._buy(client, key, terms, on_rows, approve)
         elif job_key:
             self._warn(*await trio.to_thread.run_sync(secrecy.keep_key, self._out, job_key))
         rows, failed, cut = map(int, journal.read("fact", "counts").split())
@@ -243,11 +235,8 @@ class FileBatch:
     async def wind_up(self, client: Client, key: KeyPair, approve: OnOrder = approve_all) -> None:
         """Check and settle the open parts of a cancelled confidential batch. Raises as `run`."""
         await self._require_begun((await client.chain())[0])
-        terms = self._last_terms()
-        orders = await self._open_orders(client, terms, self.task)
-        if isinstance(orders, ConfidentialBatch):
-            await orders.wind_up(key, bound_cost(self._journal, terms, approve))
-            self._journal.note_fact("cancelled", b"1")
+        if (terms := self._last_terms()).confidential:
+            await (await self._open_driver(client, terms, self.task)).wind_up(key, approve)
 
     async def save_finished(
         self, client: Client | None, out: str | Path | None = None
@@ -267,8 +256,8 @@ class FileBatch:
         await self._require_begun(chain)
         try:
             if client and (await client.chain())[0] == chain:
-                orders = await self._open_orders(client, self._last_terms(), self.task)
-                await orders.collect_results()
+                driver = await self._open_driver(client, self._last_terms(), self.task)
+                await driver.look(Goal.COLLECT)
         except Unavailable as fault:
             self._warn(f"more parts may be finished, but cannot be fetched now: {fault.message}")
         if not any(part.is_fetched for part in journal.parts):
@@ -283,7 +272,7 @@ class FileBatch:
 
     def _last_terms(self) -> BatchTerms:
         choices = secrecy.read_choices(self._journal)
-        return BatchTerms(max_cost=read_bound(self._journal), confidential=choices)
+        return BatchTerms(max_cost=self._journal.read_bound(), confidential=choices)
 
     async def _buy(
         self,
@@ -293,17 +282,16 @@ class FileBatch:
         on_rows: OnBatchRows,
         approve: OnOrder,
     ) -> None:
-        def count(done: int, total: int) -> None:
+        def tell_progress() -> None:
             output.wake()
-            self.phase = orders.phase
-            on_rows(done, total)
+            self.phase = describe_phase(driver.buyer)
+            on_rows(journal.fetched_rows, journal.first_row(len(journal.parts)))
 
         journal, output = self._journal, self._open_output()
         record = replace(self._record, chain=(await client.chain())[0])
         journal.note_fact("record", schema.encode(record))
-        orders = await self._open_orders(client, terms, self.task)
-        orders.on_step = self.on_step
-        written = await output.write_during(partial(orders.run, key, count, approve))
+        driver = await self._open_driver(client, terms, self.task)
+        written = await output.write_during(partial(driver.run, key, approve, tell_progress))
         await trio.to_thread.run_sync(self._finish, record, written)
 
     async def _open_orders(self, client: Client, terms: BatchTerms, task: RowTask) -> BatchOrders:
@@ -311,8 +299,11 @@ class FileBatch:
         terms.check(tariff.params, tariff.longest_window(task.spec.base))
         batch = client, tariff, task, self._journal, terms
         if terms.confidential:
-            return ConfidentialBatch(*batch, self._warn, self._spool)
-        return PartOrders(*batch, self.notes.append, self._spool, self.allows_columns)
+            return ConfidentialBatch(*batch, self._warn, self._spool, self.on_step)
+        return PartOrders(*batch, self.notes.append, self._spool, self.allows_columns, self.on_step)
+
+    async def _open_driver(self, client: Client, terms: BatchTerms, task: RowTask) -> Driver:
+        return (await self._open_orders(client, terms, task)).driver
 
     async def _plan(self, client: Client, terms: BatchTerms) -> BatchOrders:
         """Divide the rows, or find out how far an earlier run has come."""
@@ -329,12 +320,13 @@ class FileBatch:
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
             await self._find_written(chain, terms)  # A batch without questions has no orders.
         self._warn(*self._reading_notes)
-        orders = await self._open_orders(client, terms, self.task)
         if not self._is_written:
             self._open_output().require_place()
             if not is_begun:
-                await self._begin(chain, orders, terms)
-            await orders.collect()
+                await self._begin(chain, await self._open_driver(client, terms, self.task), terms)
+        orders = await self._open_orders(client, terms, self.task)
+        if not self._is_written:
+            await orders.driver.look()
         return orders
 
     async def _can_go_on(self, chain: Hash, terms: BatchTerms) -> bool:
@@ -370,7 +362,7 @@ class FileBatch:
                     self._warn(f"{difference}: it has begun so")
                 self._warn(*describe_lost_types(task, journal, self._file, self._record.options))
                 return True
-        if has_ended(journal):
+        if journal.has_ended:
             return False
         raise Invalid(
             "batch_differs",
@@ -378,15 +370,15 @@ class FileBatch:
             f"chain; restore them, end it with `aios job cancel`, or delete {journal.path}",
         )
 
-    async def _begin(self, chain: Hash, orders: BatchOrders, terms: BatchTerms) -> None:
+    async def _begin(self, chain: Hash, driver: Driver, terms: BatchTerms) -> None:
         """Raises Invalid(`no_worker`), and as `find_workers`."""
         if self._too_new_rows:
             why = f"a schema or tool calls run only with --local: {self._why_older}"
             if not self._spool.count:
                 raise Invalid("no_worker", why)
             self._warn(f"rows that are refused and not sent: {self._too_new_rows:,}, because {why}")
-        fitting = await orders.find_workers()
-        workers = orders.affordable(orders.present(fitting) or fitting)
+        fitting = await driver.find_workers()
+        workers = list_affordable(driver.buyer, list_present(driver.buyer, fitting) or fitting)
         parts = divide_rows(self._spool, workers, terms, self.task.spec.brought_mib)
         key = self._new_key if terms.confidential else None
         self._journal.begin(self._identify(chain, key), parts)
@@ -402,7 +394,7 @@ class FileBatch:
         return self.id == self._identify(chain, secrecy.read_job_key(self._journal))
 
     async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
-        opening = partial(self._open_orders, client, terms)
+        opening = partial(self._open_driver, client, terms)
         found = await find_offered(self._wanted, opening, may_bring=self.may_bring)
         self._use(found.task)
         self._warn(*found.notes)

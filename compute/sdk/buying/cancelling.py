@@ -4,9 +4,7 @@ A job that waits is refunded at once. One that a worker holds stays with it unti
 goes to no other: its receipt shows the output before it is in a block, so a submitter could
 otherwise read the result and then cancel.
 
-Cancelling must not cost more than finishing. Since version 5 of `compute` it is free. In version 4
-it has a fee, which a batch pays only out of what its unordered parts save, and other work only if
-more than the fee is due to come back.
+`core.cancelling` chooses what is worth its fee. None of this needs the rows or the model.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -17,7 +15,8 @@ from typing import Final, TypeVar
 
 import trio
 
-from compute.sdk.buying.confidential.book import OrderBook
+from compute.sdk.buying.core.cancelling import choose_gainful, choose_parts
+from compute.sdk.buying.core.state import OPEN_MAX
 from compute.sdk.buying.journal import (
     BatchCost,
     PartEntry,
@@ -27,23 +26,16 @@ from compute.sdk.buying.journal import (
     open_part_journal,
     training_journal_place,
 )
-from compute.sdk.buying.outcomes import POLL_S, await_ends, goes_on, read_again
-from compute.sdk.buying.prices import (
-    JobTariff,
-    OnOrder,
-    approve_all,
-    count_spent,
-    read_bound,
-    read_tariff,
-)
+from compute.sdk.buying.outcomes import goes_on
+from compute.sdk.buying.prices import JobTariff, OnOrder, approve_all, count_spent
+from compute.sdk.buying.reading import POLL_S, await_ends, read_again, read_tariff
 from compute.sdk.buying.signed import (
-    OPEN_MAX,
     count_fees,
     find_job,
     find_trials,
     is_void,
-    resend,
     send_again,
+    submit_again,
 )
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
@@ -145,15 +137,17 @@ async def _stop_parts(
     client: Client, key: KeyPair, journal: PartJournal, approve: OnOrder
 ) -> StoppedBatch:
     (chain, _), tariff = await client.chain(), await read_tariff(client)
-    uncounted = [part for part in journal.parts if part.signed]
-    uncounted += [order.entry for order in OrderBook(journal).list_open()]
+    uncounted = [order.entry for order in journal.read_book().list_open() if order.signed]
     for body in (part.read_signed() for part in uncounted):
         if body.chain_id != chain:
             raise Invalid("batch_differs", "this job runs on another chain; see --rpc")
         require_submitter(key, address_of(body.sender))
     jobs, pending = await _find_jobs(client, tariff, uncounted)
     if tariff.version >= 4:
-        due = _choose_parts(await _find_uncancelled(client, key, jobs), tariff, journal)
+        uncancelled, bound = await _find_uncancelled(client, key, jobs), journal.read_bound()
+        spent_fees = int(journal.read("fact", "fees") or 0)
+        left = None if bound is None else bound - count_spent(journal.cost())
+        due = choose_parts(uncancelled, tariff.cancel_fee, journal.parts, spent_fees, left)
         await _send_cancellations(client, key, tariff, due, approve, journal.add_fee)
     if not (pending or await _needs_check(client, journal, jobs)):
         journal.note_fact("cancelled", b"1")
@@ -273,7 +267,7 @@ async def _find_jobs(
                 jobs.append(job)
             elif not await is_void(client, part):
                 pending.append(part)
-                await resend(client, part)
+                await submit_again(client, part.signed)
         if not pending or trio.current_time() >= deadline_s:
             return jobs, pending
         parts = pending
@@ -301,19 +295,6 @@ async def _find_uncancelled(client: Client, key: KeyPair, ordered: Sequence[_Wor
     return list(filter(goes_on, [await read_again(client, work) for work in ordered]))
 
 
-def _choose_parts(jobs: list[JobView], tariff: JobTariff, journal: PartJournal) -> list[JobView]:
-    """Choose so few that the batch gains, and keeps its bound, even if all are delivered."""
-    if not (fee := tariff.cancel_fee):
-        return jobs
-    # The fee of an order alone is higher than that of a cancellation.
-    saved = fee * sum(not part.job for part in journal.parts)
-    room = saved - int(journal.read("fact", "fees") or 0)
-    if (max_cost := read_bound(journal)) is not None:
-        room = min(room, max_cost - count_spent(journal.cost()))
-    undelivered = [job for job in jobs if job.state is not JobStatus.DELIVERED]
-    return sorted(undelivered, key=_expect_refund, reverse=True)[: max(0, room // fee)]
-
-
 async def _cancel_gainful(
     client: Client, key: KeyPair, ordered: Sequence[_Work], add_fee: Callable[[int], None]
 ) -> None:
@@ -326,18 +307,8 @@ async def _cancel_gainful(
     tariff = await read_tariff(client)
     if fee := tariff.cancel_fee:  # New work seems to wait, until the next block draws its workers.
         await trio.sleep(2 * tariff.params.block_interval_ms / 1000)
-    uncancelled = await _find_uncancelled(client, key, ordered)
-    due = [work for work in uncancelled if not fee or _expect_refund(work) > fee]
+    due = choose_gainful(await _find_uncancelled(client, key, ordered), fee)
     await _send_cancellations(client, key, tariff, due, approve_all, add_fee)
-
-
-def _expect_refund(work: JobView | TrainingJob) -> int:
-    """Count what a cancellation returns now, if workers finish what they have begun."""
-    if isinstance(work, JobView):
-        order = work.specification
-        return order.payment + order.surcharge if work.state is JobStatus.QUEUED else 0
-    is_begun = sum(seat.deadline is not None for seat in work.seats) == TRAINING_SEATS
-    return work.escrow - (TRAINING_SEATS * work.order.payment if is_begun else 0)
 
 
 async def _send_cancellations(

@@ -71,6 +71,11 @@ class PartJournal:
         has_cost = any(self._other.values()) and self.is_confidential
         return has_cost or any(part.job or part.fees for part in self.parts)
 
+    @property
+    def has_ended(self) -> bool:
+        """Whether its job is written or cancelled."""
+        return bool(self.read("fact", "written") or self.read("fact", "cancelled"))
+
     def cost(self) -> BatchCost:
         """Add up the payments and the fees of all runs."""
         pairs = zip(_COSTS, (self._paid, self._fees, self._locked), strict=True)

@@ -17,10 +17,10 @@ from compute.sdk.buying.pacing import (
     describe_quota,
     fair_room,
     find_missing,
-    pinned_s,
     refill_s,
     require_fit,
 )
+from compute.sdk.buying.prices import pinned_s
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.params import Params
 from p2p_aios.progress import describe_duration

@@ -153,3 +153,8 @@ def name_trial(event: ProgressEvent, number: int, trials: int, id: Hash) -> Prog
     text = f"trial {number + 1} of {trials}: {event.text}" if trials > 1 else event.text
     named = {"trial": number + 1, "trials": trials, "id": id.hex()}
     return ProgressEvent(event.event, text, {**named, **event.figures})
+
+
+def name_public(*, is_private: bool) -> str:
+    """Name those who can read a network, to begin a sentence."""
+    return "All members of this private network" if is_private else "Everybody"

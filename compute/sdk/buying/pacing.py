@@ -1,4 +1,4 @@
-"""Makes a batch or a training wait for the limits of its node and of the chain, instead of failing.
+"""Uploads public blobs within the limits of the node, or says how long they must wait.
 
 Nothing here sleeps. A run that waits only sends nothing new, so it still collects its results, and
 can be cancelled. It asks the node before each upload, so that no bytes travel in vain.
@@ -11,55 +11,46 @@ from typing import Final
 
 import trio
 
-from compute.sdk.buying.journal import JournalUnwritable
-from compute.sdk.buying.outcomes import FULL_STORE, describe_limit
-from p2p_aios.errors import AiosError, Invalid, Unavailable
+from compute.sdk.buying.core.messages import Deferred
+from compute.sdk.buying.outcomes import FULL_STORE
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.params import Params
 from p2p_aios.progress import describe_duration
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.retention import HOUR_S, UPLOAD_BYTES_MIN, Retention, UploadAllowance
 from p2p_aios.units import Cid
 
-RETELLING_S: Final = 1800.0
 _HOURLY: Final = re.compile(r"may upload ([0-9]{1,18}) bytes in an hour")
 """A node of 0.13.1 names its quota only in its refusal."""
 
 
-class Pacing:
-    """When one run may send again, and why not before."""
+class Uploader:
+    """What one run knows of its node's quota and store."""
 
-    def __init__(self, client: Client, params: Params, tell: Callable[[str], None]) -> None:
-        self._client, self._params, self._tell = client, params, tell
-        self._resume_s, self._pause_blocks = -math.inf, 1
-        self._told_s: dict[str, float] = {}
+    def __init__(self, client: Client, params: Params) -> None:
+        self._client, self._params = client, params
         self._room_bytes: int | None = None
         self._named_hourly: int | None = None
         """From the refusal of an old node. We then count its quota, which was 0 at `_empty_s`."""
         self._empty_s = 0.0
-
-    @property
-    def is_waiting(self) -> bool:
-        """Whether nothing new should be uploaded or ordered now."""
-        return trio.current_time() < self._resume_s
 
     async def upload(
         self,
         blobs: Mapping[Cid, bytes],
         later_bytes: int = 0,
         on_share: Callable[[float], None] = lambda _share: None,
-    ) -> bool:
-        """Give the node those inputs of an order that it lacks. False if that has to wait.
+    ) -> Deferred | None:
+        """Give the node those inputs of an order that it lacks, or say why that has to wait.
 
         They wait together, because a node soon deletes a blob that no order names.
         later_bytes: what the job will upload after them. on_share: gets the progress, if several
         blobs travel. Raises as `require_fit`.
         """
-        if self.is_waiting:
-            return False
         missing = await find_missing(self._client, blobs)
-        if missing and not await self._has_room([*map(len, missing.values())], later_bytes):
-            return False
-        sent, total = 0, count_uploads([*map(len, missing.values())])
+        sizes = [*map(len, missing.values())]
+        if missing and (deferred := await self._find_limit(sizes, later_bytes)):
+            return deferred
+        sent, total = 0, count_uploads(sizes)
         for cid, blob in missing.items():
             if len(missing) > 1:
                 on_share(sent / total)
@@ -67,67 +58,32 @@ class Pacing:
             try:
                 await self._client.blobs.put(blob, cid)
             except Unavailable as fault:
-                if named := _HOURLY.search(fault.message):
-                    self._named_hourly, self._empty_s = int(named[1]), trio.current_time()
-                elif not self.excuses(fault):
+                if not (named := _HOURLY.search(fault.message)):
                     raise
-                return False
-            self._pause_blocks = 1
+                self._named_hourly, self._empty_s = int(named[1]), trio.current_time()
+                return await self._find_limit(sizes, later_bytes) or Deferred(fault.message)
             if self._named_hourly:
                 self._empty_s += HOUR_S * count_uploads([len(blob)]) / self._named_hourly
-        return True
+        return None
 
-    def excuses(self, fault: AiosError) -> bool:
-        """Tell whether a fault is only a limit, and if so begin to wait.
-
-        Raises a `JournalUnwritable` again, since no patience with the node helps against it.
-        """
-        if isinstance(fault, JournalUnwritable):
-            raise fault
-        if cause := describe_limit(fault.code):
-            self.pause(cause)
-        return bool(cause)
-
-    def pause(self, cause: str) -> None:
-        """Wait for a limit whose end nobody knows."""
-        outlook = "it goes on by itself when there is room"
-        if cause == FULL_STORE:
-            outlook = f"those of jobs give way after {describe_duration(pinned_s(self._params))}"
-        self._wait(self._pause_blocks * self._params.block_interval_ms / 1000, cause, outlook)
-        self._pause_blocks = min(2 * self._pause_blocks, PAUSE_BLOCKS_MAX)
-
-    def resume(self) -> None:
-        """End a pause, because the run has just made room itself."""
-        self._resume_s, self._pause_blocks = -math.inf, 1
-
-    async def _has_room(self, sizes: Sequence[int], later_bytes: int) -> bool:
+    async def _find_limit(self, sizes: Sequence[int], later_bytes: int) -> Deferred | None:
         store = await self._client.blobs.read_room()
         allowance = store.uploads or self._guess_allowance(store)
         require_fit(allowance, sizes)
         if wait_s := refill_s(allowance, counted := count_uploads(sizes)):
             total = describe_duration(refill_s(allowance, counted + later_bytes))
             outlook = f"the remaining {describe_bytes(counted + later_bytes)} take about {total}"
-            self._wait(wait_s, describe_quota(allowance), outlook)
-            return False
+            return Deferred(describe_quota(allowance), wait_s, outlook)
         if self._room_bytes is None:
             self._room_bytes = fair_room(store)
         room = min(allowance.room_bytes, self._room_bytes + sum(sizes))
-        if is_full := store.needed_bytes + sum(sizes) > room:
-            self.pause(FULL_STORE)
-        return not is_full
+        return Deferred(FULL_STORE) if store.needed_bytes + sum(sizes) > room else None
 
     def _guess_allowance(self, store: Retention) -> UploadAllowance:
         hourly = self._named_hourly
         hours = min(1, max(0, trio.current_time() - self._empty_s) / HOUR_S)
         left = math.ceil(hours * (hourly or 0))
         return UploadAllowance(self._params.blob_bytes_max, store.quota_bytes, hourly, left)
-
-    def _wait(self, wait_s: float, cause: str, outlook: str) -> None:
-        now_s = trio.current_time()
-        self._resume_s = max(self._resume_s, now_s + wait_s)
-        if now_s >= self._told_s.get(cause, -math.inf) + RETELLING_S:
-            self._told_s[cause] = now_s
-            self._tell(f"the job waits, because {cause}; {outlook}")
 
 
 async def find_missing(client: Client, blobs: Mapping[Cid, bytes]) -> dict[Cid, bytes]:
@@ -176,8 +132,6 @@ def fair_room(store: Retention) -> int:
     """
     free = store.quota_bytes - store.needed_bytes
     return max(store.quota_bytes // 2, store.needed_bytes + free // 8)
-
-
 
 
 def describe_quota(allowance: UploadAllowance) -> str:

@@ -4,26 +4,22 @@ Until that is known, only the same bytes are sent again, so that nothing is paid
 """
 
 from contextlib import suppress
-from typing import Final
 
+from compute.sdk.buying.core.messages import Outcome
 from compute.sdk.buying.journal import PartEntry, PartJournal
-from compute.sdk.buying.outcomes import find_training
-from p2p_aios.crypto.keys import KeyPair, address_of
+from compute.sdk.buying.reading import find_training
+from p2p_aios.crypto.keys import address_of
 from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.ledger.money.queries import AccountView
 from p2p_aios.sdk.client import Client
-from p2p_aios.types.action import Action
-from p2p_aios.types.transaction import CheckedTransaction, TransactionBody, transaction_id
-from p2p_aios.types.views import TransactionState, TransactionStatus
-from p2p_aios.units import Hash, Height
-
-OPEN_MAX: Final = 60
-"""A node accepts 64 waiting transactions of an account."""
-PATIENCE_S: Final = 60.0
-"""With a silent node, and with a paid output that nobody serves."""
-RESENDING_BLOCKS: Final = 4
+from p2p_aios.sdk.transactions import require_success
+from p2p_aios.types.compute import SubmitJob
+from p2p_aios.types.confidential import NOT_CHECKED, DisputePart, PayParts
+from p2p_aios.types.transaction import TransactionBody, transaction_id
+from p2p_aios.types.views import TransactionState
+from p2p_aios.units import Height
 
 
 async def find_job(client: Client, part: PartEntry, height: Height | None = None) -> JobView | None:
@@ -48,15 +44,6 @@ async def is_void(client: Client, part: PartEntry) -> bool:
     return is_decided(body, account) and await find_job(client, part, account.height) is None
 
 
-async def find_failure(client: Client, part: PartEntry) -> str | None:
-    """Read the code with which a void order has failed in a block. None if it has cost no fee."""
-    try:
-        receipt = (await client.transaction(require(part.job, "it is ordered"))).receipt
-    except Invalid:  # It has reached no block, or the node has dropped that block.
-        return None
-    return None if receipt is None else receipt.code
-
-
 async def find_trials(client: Client, journal: PartJournal) -> dict[int, TrainingJob]:
     """Read the trials of a journal that the chain has, by their places."""
     trials = {}
@@ -66,57 +53,57 @@ async def find_trials(client: Client, journal: PartJournal) -> dict[int, Trainin
     return trials
 
 
-async def send_noted(
-    client: Client, key: KeyPair, journal: PartJournal, number: int, id: Hash, action: Action
-) -> None:
-    """Send the order of a trial, after the journal has it on disk."""
-
-    def record(signed: CheckedTransaction) -> None:
-        journal.note(number, job=id, signed=signed.raw)
-
-    try:
-        await client.sender(key).send_recorded(action, record)
-    except Invalid:
-        journal.note(number, signed=b"")
-        raise
-
-
-async def count_fees(client: Client, journal: PartJournal) -> dict[int, TransactionStatus | None]:
-    """Enter the fees of transactions that are decided. Returns these, with None if one is void."""
-    decided: dict[int, TransactionStatus | None] = {}
-    for number, entry in enumerate(journal.parts):
-        if not (entry.job and entry.signed):
-            continue
-        body = entry.read_signed()
-        account = await client.account(address_of(body.sender))
-        if not is_decided(body, account):
-            continue
-        try:
-            status = await client.transaction(transaction_id(body))
-            if status.state is TransactionState.PENDING:
-                continue
-            is_included = status.state is TransactionState.FINALIZED
-            decided[number] = status if is_included else None
-        except Invalid:  # It has reached no block, or the node has dropped that block.
-            training, decided[number] = await find_training(client, entry.job), None
-            is_included = training is not None and account.nonce > body.nonce
-        journal.note(number, signed=b"", fees=entry.fees + (body.fee if is_included else 0))
-    return decided
-
-
-async def resend(client: Client, entry: PartEntry) -> None:
-    """Repeat the undecided transaction of an entry, which the node may have lost or never got."""
-    if entry.signed:
-        with suppress(Invalid):  # A refusal decides nothing: another node may have it.
-            await client.submit(entry.signed)
-
-
-async def send_again(client: Client, journal: PartJournal) -> None:
-    """Repeat all undecided transactions of a journal."""
-    for entry in journal.parts:
-        await resend(client, entry)
-
-
 def is_decided(body: TransactionBody, sender: AccountView) -> bool:
     """Tell whether no later block can include a transaction."""
     return sender.nonce > body.nonce or sender.height >= body.expires
+
+
+async def read_outcome(client: Client, entry: PartEntry) -> Outcome | None:
+    """Find out what has become of the transaction of an entry. None while that is undecided."""
+    body = entry.read_signed()
+    account = await client.account(address_of(body.sender))
+    if not is_decided(body, account):
+        return None
+    try:
+        status = await client.transaction(transaction_id(body))
+    except Invalid:  # It has reached no block, or the node has dropped that block.
+        return Outcome(account.nonce > body.nonce and await _has_left_trace(client, entry))
+    if status.state is TransactionState.PENDING:
+        return None
+    try:
+        require_success(status)
+    except Invalid as failure:
+        return Outcome(True, failure)
+    return Outcome(status.state is TransactionState.FINALIZED)
+
+
+async def count_fees(client: Client, journal: PartJournal) -> None:
+    """Enter the fees of a public training's decided transactions, while no run has its journal."""
+    for number, entry in enumerate(journal.parts):
+        if entry.job and entry.signed and (outcome := await read_outcome(client, entry)):
+            fee = entry.read_signed().fee if outcome.is_included else 0
+            journal.note(number, signed=b"", fees=entry.fees + fee)
+
+
+async def submit_again(client: Client, signed: bytes) -> None:
+    """Repeat an undecided transaction, which the node may have lost or never got."""
+    with suppress(Invalid):  # A refusal decides nothing: another node may have it.
+        await client.submit(signed)
+
+
+async def send_again(client: Client, journal: PartJournal) -> None:
+    """Repeat all undecided transactions in the entries of a journal."""
+    for entry in journal.parts:
+        if entry.signed:
+            await submit_again(client, entry.signed)
+
+
+async def _has_left_trace(client: Client, entry: PartEntry) -> bool:
+    """Guess from the state whether a transaction was included that the node does not know."""
+    match entry.read_signed().action:
+        case SubmitJob():
+            return False  # This is only asked if the chain lacks its job.
+        case PayParts((job, *_)) | DisputePart(job):
+            view = await client.job(job)
+            return not view.state.is_open and view.code != NOT_CHECKED
+    return await find_training(client, require(entry.job, "it is ordered")) is not None

@@ -10,15 +10,17 @@ import trio
 
 from compute.batch.api import ReadingOptions, RequestReader, RowTask, TableTask
 from compute.images.formats import ReaderVersion, installed_version
+from compute.sdk.buying.core.pricing import list_affordable, list_present
+from compute.sdk.buying.core.readers import waive_audits
+from compute.sdk.buying.driver import Driver
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.offers import explain_engine
-from compute.sdk.buying.orders import BatchOrders
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
 from p2p_aios.types.batches import FIRST_ANSWERS
 
 _TOO_DEAR: Final = "the workers with the newer one ask for more than the usual price"
-OpenOrders = Callable[[RowTask], Awaitable[BatchOrders]]
+OpenDriver = Callable[[RowTask], Awaitable[Driver]]
 
 
 class OfferedTask(NamedTuple):
@@ -40,7 +42,7 @@ def choose_rules(
     has_images = task.model.image is not None
     task = replace(task, image_reader=installed_version() if has_images else None)
     task = task.with_oldest_rules(file, options)
-    if not journal.has_orders or has_ended(journal):
+    if not journal.has_orders or journal.has_ended:
         return task
     images = ReaderVersion(int(journal.read("fact", "reader") or ReaderVersion.FIRST))
     requests = _read_request_reader(journal)
@@ -74,11 +76,6 @@ def note_rules(journal: PartJournal, task: RowTask) -> None:
         journal.note_fact("reader", b"%d" % task.image_reader)
 
 
-def has_ended(journal: PartJournal) -> bool:
-    """Tell whether the batch of a journal is written or cancelled."""
-    return bool(journal.read("fact", "written") or journal.read("fact", "cancelled"))
-
-
 async def bring_folder(task: RowTask) -> RowTask | None:
     """Let the local folder of a task travel with the job. None for all other models."""
     model = await trio.to_thread.run_sync(task.model.brought)
@@ -91,28 +88,28 @@ def list_begun(task: RowTask, journal: PartJournal) -> Iterator[RowTask]:
     if version > task.version:
         return
     former = task.model.find_former()
-    if former and has_ended(journal) and not former.notes:
+    if former and journal.has_ended and not former.notes:
         former = None  # Its results must not pass for those of today's model.
     for model in filter(None, (task.model, former)):
         for format_version in range(model.version, (model.oldest_version or 1) - 1, -1):
             yield replace(task, version=version, model=replace(model, version=format_version))
 
 
-async def find_offered(wanted: RowTask, open_orders: OpenOrders, *, may_bring: bool) -> OfferedTask:
+async def find_offered(wanted: RowTask, open_driver: OpenDriver, *, may_bring: bool) -> OfferedTask:
     """Fall back to a version that the network has, or bring a folder that it lacks.
 
     Raises as `find_workers`.
     """
-    orders = await open_orders(wanted.fallbacks[0])
+    driver = await open_driver(wanted.fallbacks[0])
     try:
-        return await _find_version(wanted, orders)
+        return await _find_version(wanted, driver)
     except Invalid as refusal:
         # That its workers are gone for now must not publish a folder that operators have.
-        if not may_bring or orders.tariff.version < 5 or await orders.is_base_known():
+        if not may_bring or driver.buyer.tariff.version < 5 or await _is_base_known(driver):
             raise
         try:
             if brought := await bring_folder(wanted):
-                found = await _find_version(brought, await open_orders(brought.fallbacks[0]))
+                found = await _find_version(brought, await open_driver(brought.fallbacks[0]))
                 found.notes.append(f"the network lacks {wanted.title}, so its weights are sent")
                 return found
         except Invalid as second:
@@ -121,15 +118,21 @@ async def find_offered(wanted: RowTask, open_orders: OpenOrders, *, may_bring: b
         raise
 
 
-async def _find_version(wanted: RowTask, orders: BatchOrders) -> OfferedTask:
-    fitting = await orders.find_workers()
-    workers = orders.affordable(orders.present(fitting) or fitting)
-    offers = await orders.read_offers()
+async def _is_base_known(driver: Driver) -> bool:
+    """Tell whether a worker or enough validators accept the base by its id."""
+    offers = await driver.read_offers()
+    return bool(offers.workers) or offers.is_audited
+
+
+async def _find_version(wanted: RowTask, driver: Driver) -> OfferedTask:
+    buyer, fitting = driver.buyer, await driver.find_workers()
+    workers = list_affordable(buyer, list_present(buyer, fitting) or fitting)
+    offers = waive_audits(buyer, require(buyer.offers, "they were just read"))
     task, notes = choose_offered(wanted, offers, workers), []
-    version = orders.tariff.version
+    version = buyer.tariff.version
     explain = partial(explain_engine, title=wanted.title, version=version, offers=offers)
     if difference := describe_fallback(wanted, task):
-        is_offered = any(offer.runs(wanted.spec) for offer in orders.present(fitting))
+        is_offered = any(offer.runs(wanted.spec) for offer in list_present(buyer, fitting))
         why = _TOO_DEAR if is_offered and offers.audits(wanted.spec) else explain(wanted.spec)
         notes.append(f"{difference}: {why}")
     elif not all(offer.runs(task.spec) for offer in workers):

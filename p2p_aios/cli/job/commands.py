@@ -95,7 +95,7 @@ def list_all(
     aios job list
     aios job list --closed --json
     """
-    from compute.sdk.buying.outcomes import find_open_trainings
+    from compute.sdk.buying.reading import find_open_trainings
     from p2p_aios.cli.job.listing import tell_jobs, tell_runs
     from p2p_aios.ledger.api import Jobs, TrainingJobs
 

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from compute.sdk.buying.outcomes import find_training
+from compute.sdk.buying.reading import find_training
 from compute.sdk.ordered_batches import OrderedBatch, find_batch
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid, Trait, Unavailable

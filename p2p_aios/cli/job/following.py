@@ -2,7 +2,7 @@
 
 from typing import assert_never
 
-from compute.sdk.buying.outcomes import find_progress, wait_for_training
+from compute.sdk.buying.reading import find_progress, wait_for_training
 from compute.sdk.jobs import read_part, wait_for_job, wait_for_output
 from compute.sdk.ordered_batches import OrderedBatch, find_batch, wait_for_batch
 from p2p_aios.cli.job.finding import find_work, name_batch, needs_token

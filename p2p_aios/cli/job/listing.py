@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from compute.sdk.buying.outcomes import find_open_trainings
+from compute.sdk.buying.reading import find_open_trainings
 from compute.sdk.jobs import read_part
 from compute.sdk.ordered_batches import find_batch, group_parts, list_open_jobs
 from p2p_aios.cli.job.finding import list_own_jobs

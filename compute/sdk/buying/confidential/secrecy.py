@@ -11,9 +11,8 @@ from typing import Final
 from compute.batch.api import KEY_SUFFIX, read_key, write_key
 from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.journal import PartJournal
-from compute.sdk.buying.versions import has_ended
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, require
 from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.system.refusal import attempting
 from p2p_aios.tables.s3 import exists, is_s3, local_copy, upload
@@ -26,8 +25,13 @@ _USUAL: Final = Confidentiality()
 
 
 def read_job_key(journal: PartJournal) -> JobKey | None:
-    """None for a public batch."""
+    """Read the key from which all others of a job follow. None for a public job."""
     return JobKey(journal.read("fact", "key")) if journal.is_confidential else None
+
+
+def require_job_key(journal: PartJournal) -> JobKey:
+    """Read the key of a confidential job that has begun."""
+    return require(read_job_key(journal), "the job has begun")
 
 
 def read_choices(journal: PartJournal) -> Confidentiality | None:
@@ -54,14 +58,14 @@ def require_same_secrecy(journal: PartJournal, wanted: Confidentiality | None) -
     if not journal.has_orders:
         return
     if (begun := read_choices(journal)) is None:
-        if wanted and not has_ended(journal):
+        if wanted and not journal.has_ended:
             raise Invalid(
                 "confidentiality_differs",
                 "the unfinished batch for this output is public, and its sent rows stay so; finish "
                 "it without --confidential, or end it with `aios job cancel`",
             )
     elif lacking := _list_lacking(begun, wanted):
-        cancel = "" if has_ended(journal) else "end it with `aios job cancel`, and "
+        cancel = "" if journal.has_ended else "end it with `aios job cancel`, and "
         raise Invalid(
             "confidentiality_differs",
             f"the job for this output was ordered with {' '.join(lacking)}; add that. To order "
@@ -83,6 +87,15 @@ def describe_change(journal: PartJournal, wanted: Confidentiality | None) -> lis
     if begun is None:
         return ["the rows that the earlier job for this output has sent stay public"]
     return ["the changed options do not apply to parts that are already ordered or checked"]
+
+
+def name_readers(choices: Confidentiality, *, is_private: bool, is_trusting: bool) -> str:
+    """Say who can get parts. is_trusting: the client takes its node's word without proofs."""
+    if choices.workers:
+        return f"Parts go only to {', '.join(map(format_address, choices.workers))}."
+    who = "Members can be workers" if is_private else "Anybody can become a worker"
+    who += "; --worker limits the job to those that you trust."
+    return f"{who} Your node is trusted to name the true workers." if is_trusting else who
 
 
 @contextmanager

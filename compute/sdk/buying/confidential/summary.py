@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from compute.batch.api import KEY_SUFFIX, RecordedPart
-from compute.sdk.buying.confidential.book import ConfidentialOrder, Judgement, OrderBook, OrderEnd
+from compute.sdk.buying.core.records import Judgement, OrderEnd
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.output import BatchSummary
 from p2p_aios.errors import require
@@ -12,18 +12,18 @@ from p2p_aios.units import Amount
 
 def record_parts(journal: PartJournal) -> tuple[RecordedPart, ...]:
     """Name the paid jobs whose results the output has."""
-    book, parts = OrderBook(journal), []
+    book, parts = journal.read_book(), []
     for number, part in enumerate(journal.parts):
-        others = (it.job for it in _list_accepted(book, number) if it.worker != part.worker)
+        others = (it.job for it in book.list_accepted(number) if it.worker != part.worker)
         parts.append(RecordedPart(require(part.job, "settled"), part.rows, next(others, None)))
     return tuple(parts)
 
 
 def add_orders(summary: BatchSummary, journal: PartJournal) -> BatchSummary:
     """Complete a summary with what the orders tell."""
-    book, checked, compared = OrderBook(journal), 0, 0
+    book, checked, compared = journal.read_book(), 0, 0
     for number, part in enumerate(journal.parts):
-        accepted = _list_accepted(book, number)
+        accepted = book.list_accepted(number)
         checked += max(order.checked_rows for order in accepted)
         compared += part.rows if any(order.is_compared for order in accepted) else 0
     paid = [order for order in book.orders.values() if order.end is OrderEnd.PAID]
@@ -41,7 +41,3 @@ def add_orders(summary: BatchSummary, journal: PartJournal) -> BatchSummary:
         compared_rows=compared,
         disputes=book.list_disputes(),
     )
-
-
-def _list_accepted(book: OrderBook, number: int) -> list[ConfidentialOrder]:
-    return [order for order in book.of_part(number) if order.judgement is Judgement.ACCEPTED]

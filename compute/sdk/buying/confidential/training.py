@@ -1,33 +1,40 @@
 """A planned training that is bought in confidence: its journal, its quote, and its run."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from compute.fitting.api import FitPlan, read_state
 from compute.fitting.confidential import RECIPE_BYTES_MAX
 from compute.sdk.buying.confidential import secrecy
-from compute.sdk.buying.confidential.book import Judgement, OrderBook, OrderEnd
-from compute.sdk.buying.confidential.course import TrainingCourse, begin_course
+from compute.sdk.buying.confidential.parts import EncryptedParts
+from compute.sdk.buying.confidential.states import TrainingStates, begin_course
 from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute
-from compute.sdk.buying.confidential.trials import ConfidentialTrials
+from compute.sdk.buying.core import pricing
+from compute.sdk.buying.core.book import OrderBook
+from compute.sdk.buying.core.records import OrderEnd
+from compute.sdk.buying.core.results import count_unordered
+from compute.sdk.buying.core.state import Buyer, Seating
+from compute.sdk.buying.driver import Driver, load_buyer
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.offers import find_takers
-from compute.sdk.buying.orders import ANY_ROWS, name_public
+from compute.sdk.buying.outcomes import name_public, name_trial
 from compute.sdk.buying.pacing import describe_bytes
 from compute.sdk.buying.prices import (
     BatchTerms,
+    JobTariff,
     OnOrder,
     approve_all,
-    bound_cost,
     count_spent,
-    read_bound,
-    read_tariff,
-    require_funds,
     require_within,
 )
-from compute.sdk.buying.trial_prices import TrainingQuote, TrainingTerms, describe_narrow_draw
-from compute.sdk.buying.trials import describe_part, name_trial
-from compute.sdk.buying.versions import has_ended
+from compute.sdk.buying.reading import read_tariff, require_funds
+from compute.sdk.buying.trial_prices import (
+    TrainingQuote,
+    TrainingTerms,
+    choose_window,
+    describe_narrow_draw,
+)
+from compute.sdk.buying.trials import PartTeller
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
@@ -58,17 +65,20 @@ class BoughtStates:
 
 
 class ConfidentialTraining:
+    """One plan for one journal. Its `quote` fixes the prices of its next `run`."""
+
     def __init__(self, plan: FitPlan, journal: PartJournal, warn: Callable[[str], None]) -> None:
         self._plan, self._on_disk, self._warn = plan, journal, warn
         self.journal = journal
         """A draft, until `run` begins a new training on disk."""
         self._new_key = JobKey.generate()
-        self._payments: dict[int, Amount] = {}
-        self._course: TrainingCourse | None = None
+        self._seatings: Sequence[Seating] = ()
+        self._states: TrainingStates | None = None
 
     @property
     def has_passed(self) -> bool:
-        return self._course is not None and all(it is None for it in self._course.current)
+        """Whether each trial has its last state."""
+        return self._states is not None and all(it is None for it in self._states.course.current)
 
     async def quote(
         self, client: Client, account: Address, terms: TrainingTerms, *, price_only: bool
@@ -76,45 +86,43 @@ class ConfidentialTraining:
         """Fix the price of a part, and add up those left. Raises as `FileTraining.quote`."""
         await require_chapter(client, "compute", 5, "a confidential training")
         self._choose_journal((await client.chain())[0], account, terms)
-        self._payments = {}
-        orders = await self._open_orders(client, terms, self._warn)
-        await orders.collect()
-        course, unordered, payment, fees = orders.course, 0, 0, 0
+        driver, parts, states = await self._open(client, terms, lambda it: self._warn(it.text))
+        buyer, course, unordered, payment, fees = driver.buyer, states.course, 0, 0, 0
+        self._seatings = buyer.seatings
+        await driver.look()
         due = {trial: it for trial, it in enumerate(course.current) if it is not None}
-        workers = await orders.find_workers(0, account) if due else []
+        workers = await driver.find_workers(0, account) if due else []
+        payments = []
         for trial, number in due.items():
-            later = course.count_parts(trial) - len(course.passed[trial]) - 1
-            count = orders.count_unordered(number) + TRAINING_SEATS * later
-            order = orders.write_order(number, ANY_ROWS, workers)
-            unordered += later + bool(orders.count_unordered(number))
+            later = states.count_parts(trial) - len(course.passed[trial]) - 1
+            count = count_unordered(buyer, number) + TRAINING_SEATS * later
+            order = pricing.write_order(buyer, number, workers)
+            unordered += later + bool(count_unordered(buyer, number))
             payment += count * order.payment
-            fees += count * orders.highest_fee(order)
-            if not orders.choices.workers:
+            fees += count * pricing.highest_fee(buyer, order)
+            payments.append(order.payment)
+            if not buyer.choices.workers:
                 self._warn(describe_narrow_draw(workers, order.payment))
-        fees += await orders.read_later_fees()
+        fees += pricing.count_later_fees(buyer)
         spent = count_spent(self.journal.cost())
         if not price_only:
             require_within(terms.max_cost, spent, payment + fees if payment else 0, "the training")
             await require_funds(client, account, payment + fees, "training")
         if due:
-            await _require_room(orders)
+            await _require_room(parts, states)
         is_private = (await client.read(list_members, NoParameters())).is_private
         return TrainingQuote(
-            trainings=_list_ids(course),
-            parts=sum(map(course.count_parts, range(len(course.trials)))),
+            trainings=_list_ids(states),
+            parts=sum(map(states.count_parts, range(len(states.trials)))),
             unordered_parts=unordered,
-            workers=min(
-                (len(find_takers(workers, it)) for it in self._payments.values()), default=0
-            ),
+            workers=min((len(find_takers(workers, it)) for it in payments), default=0),
             payment=Amount(payment),
             fees=Amount(fees),
             spent=spent,
             is_private=is_private,
-            upload_bytes=sum(map(len, course.blobs)) if due else 0,
-            checked_share=orders.choices.part_share,
-            readers=_describe_readers(
-                orders, is_trusting=not client.trusted, is_private=is_private
-            ),
+            upload_bytes=sum(map(len, states.blobs)) if due else 0,
+            checked_share=buyer.choices.part_share,
+            readers=_describe_readers(buyer, is_trusting=not client.trusted, is_private=is_private),
         )
 
     async def run(
@@ -125,25 +133,38 @@ class ConfidentialTraining:
         on_progress: ProgressListener,
         approve: OnOrder,
     ) -> BoughtStates:
-        """Buy what the last `quote` has priced. Raises as `ConfidentialOrders.run`."""
+        """Buy what the last `quote` has priced. Raises as `Driver.run`."""
         journal = self._on_disk
         if self.journal is not journal:
             self._begin(journal, Hash(self.journal.read("fact", "identity")), terms)
             for cid, blob in self._plan.blobs.items():
                 journal.keep_blob(cid, blob)
             self.journal = journal
-        secrecy.note_secrecy(
-            journal, require(secrecy.read_job_key(journal), "begun"), _chosen(terms)
-        )
+        secrecy.note_secrecy(journal, secrecy.require_job_key(journal), _chosen(terms))
         for ending in ("written", "cancelled"):
             journal.drop_fact(ending)
-        teller = _ProgressTeller(on_progress)
-        orders = await self._open_orders(client, terms, teller.tell_note)
-        within = bound_cost(journal, BatchTerms(max_cost=terms.max_cost), approve)
-        await orders.run(key, lambda *_: teller.tell_parts(orders.course, orders.book), within)
-        teller.tell_parts(orders.course, orders.book)
+        told: set[str] = set()
+
+        def tell_once(event: ProgressEvent) -> None:
+            if event.text not in told:
+                told.add(event.text)
+                on_progress(event)
+
+        def tell_progress() -> None:
+            for trial, id in enumerate(ids):
+                if book.of_part(trial):
+                    ordered = ProgressEvent("ordered", f"ordered as {id.hex()}")
+                    tell_once(name_trial(ordered, trial, len(ids), id))
+            teller.tell(states.list_states(), [*map(states.count_parts, range(len(ids)))])
+
+        driver, _, states = await self._open(client, terms, tell_once)
+        for seating, quoted in zip(driver.buyer.seatings, self._seatings, strict=True):
+            seating.payment = quoted.payment
+        ids, book = _list_ids(states), driver.buyer.book
+        teller = PartTeller(ids, lambda _, cid: read_state(states.load(cid)), on_progress)
+        await driver.run(key, approve, tell_progress)
         journal.note_fact("written", b"1")
-        return _summarize(orders.course, orders.book, self._plan.trials[0].recipe.rows.total)
+        return _summarize(states, book, self._plan.trials[0].recipe.rows.total)
 
     def _choose_journal(self, chain: Hash, account: Address, terms: TrainingTerms) -> None:
         """Go on with the training on disk, or plan this one in a draft.
@@ -160,7 +181,7 @@ class ConfidentialTraining:
                 for note in secrecy.describe_change(journal, choices):
                     self._warn(note)
                 return
-            if not has_ended(journal):
+            if not journal.has_ended:
                 raise Invalid(
                     "training_differs",
                     "the unfinished training for this output has other rows, other options, "
@@ -175,63 +196,37 @@ class ConfidentialTraining:
         begin_course(journal, identity, self._plan)
         secrecy.note_secrecy(journal, self._new_key, _chosen(terms))
 
-    async def _open_orders(
-        self, client: Client, terms: TrainingTerms, tell: Callable[[str], None]
-    ) -> ConfidentialTrials:
+    async def _open(
+        self, client: Client, terms: TrainingTerms, on_news: ProgressListener
+    ) -> tuple[Driver, EncryptedParts, TrainingStates]:
         choices = _chosen(terms).for_training()
-        own = BatchTerms(terms.price, None, terms.window_blocks, terms.max_cost, choices)
-        self._course = course = TrainingCourse(self.journal, self._plan)
-        tariff = await read_tariff(client)
-        return ConfidentialTrials(client, tariff, course, self.journal, own, tell, self._payments)
+        part_terms = BatchTerms(terms.price, None, terms.window_blocks, terms.max_cost, choices)
+        self._states = states = TrainingStates(self.journal, self._plan)
+        buyer = _load_buyer(self.journal, states, part_terms, await read_tariff(client))
+        parts = EncryptedParts(client, self.journal, buyer, states)
+        return Driver(client, self.journal, buyer, parts, on_news), parts, states
 
 
 async def wind_up(
     client: Client, key: KeyPair, journal: PartJournal, tell: Callable[[str], None]
 ) -> None:
-    """Check and settle the open parts of a cancelled training. Raises as `ConfidentialOrders`."""
+    """Check and settle the open parts of a cancelled training. Raises as `Driver.run`."""
     choices = require(secrecy.read_choices(journal), "it is confidential").for_training()
-    terms = BatchTerms(max_cost=read_bound(journal), confidential=choices)
-    course, tariff = TrainingCourse(journal, None), await read_tariff(client)
-    orders = ConfidentialTrials(client, tariff, course, journal, terms, tell)
-    await orders.wind_up(key, bound_cost(journal, terms, approve_all))
-    journal.note_fact("cancelled", b"1")
+    terms = BatchTerms(max_cost=journal.read_bound(), confidential=choices)
+    states = TrainingStates(journal, None)
+    buyer = _load_buyer(journal, states, terms, await read_tariff(client))
+    parts = EncryptedParts(client, journal, buyer, states)
+    await Driver(client, journal, buyer, parts, lambda it: tell(it.text)).wind_up(key, approve_all)
 
 
-class _ProgressTeller:
-    """Turns what a run has done into the events of a training."""
-
-    def __init__(self, on_progress: ProgressListener) -> None:
-        self._on_progress = on_progress
-        self._notes: set[str] = set()
-        self._ordered: set[int] = set()
-        self._passed: set[tuple[int, Cid]] = set()
-        self._seen: dict[int, list[int]] = {}
-
-    def tell_note(self, text: str) -> None:
-        if text not in self._notes:
-            self._notes.add(text)
-            self._on_progress(ProgressEvent("note", text))
-
-    def tell_parts(self, course: TrainingCourse, book: OrderBook) -> None:
-        trials = range(len(course.trials))
-        for trial, passed in enumerate(course.passed):
-            if trial not in self._ordered and book.of_part(trial):
-                self._ordered.add(trial)
-                text = f"ordered as {course.id_of(trial).hex()}"
-                self._tell(course, trial, ProgressEvent("ordered", text))
-            if self._seen.get(trial) is passed:
-                continue
-            self._seen[trial] = passed
-            done, total = sum(map(len, course.passed)), sum(map(course.count_parts, trials))
-            for part, number in enumerate(passed, 1):
-                cid = require(course.state_after(number), "it has passed")
-                if (number, cid) not in self._passed:
-                    self._passed.add((number, cid))
-                    state, parts = read_state(course.load(cid)), course.count_parts(trial)
-                    self._tell(course, trial, describe_part(state, cid, part, parts, done, total))
-
-    def _tell(self, course: TrainingCourse, trial: int, event: ProgressEvent) -> None:
-        self._on_progress(name_trial(event, trial, len(course.trials), course.id_of(trial)))
+def _load_buyer(
+    journal: PartJournal, states: TrainingStates, terms: BatchTerms, tariff: JobTariff
+) -> Buyer:
+    """terms: its `price` is that of a part."""
+    buyer, size = load_buyer(journal, states.work, terms, tariff), sum(map(len, states.blobs))
+    windows = (choose_window(it.part_ms, it.work.base, size, tariff) for it in states.trials)
+    buyer.course, buyer.seatings = states.course, [Seating(window) for window in windows]
+    return buyer
 
 
 def _chosen(terms: TrainingTerms) -> Confidentiality:
@@ -239,50 +234,48 @@ def _chosen(terms: TrainingTerms) -> Confidentiality:
     return replace(require(terms.confidential, "the training is confidential"), twice=False)
 
 
-def _list_ids(course: TrainingCourse) -> tuple[Hash, ...]:
-    return tuple(map(course.id_of, range(len(course.trials))))
+def _list_ids(states: TrainingStates) -> tuple[Hash, ...]:
+    return tuple(map(states.course.id_of, range(len(states.trials))))
 
 
-async def _require_room(orders: ConfidentialTrials) -> None:
+async def _require_room(parts: EncryptedParts, states: TrainingStates) -> None:
     """The node must hold the rows and one state together. Raises Invalid(`job_too_large`)."""
-    trials = orders.course.trials
+    trials = states.trials
     state = max((trial.checkpoint_bytes for trial in trials if trial.work.parts > 1), default=0)
-    if (size := sum(map(len, orders.model.blobs)) + state) > HELD_BYTES_MAX - RECIPE_BYTES_MAX:
+    if (size := sum(map(len, states.model.blobs)) + state) > HELD_BYTES_MAX - RECIPE_BYTES_MAX:
         raise Invalid(
             "job_too_large",
             f"the prepared rows and a state have up to {describe_bytes(size)}, and nodes pass on "
             f"{describe_bytes(HELD_BYTES_MAX - RECIPE_BYTES_MAX)}; use fewer rows, or --local",
         )
-    await orders.require_room(state // TRAINING_SEATS, "use fewer rows, ")
+    await parts.require_room(state // TRAINING_SEATS, "use fewer rows, ")
 
 
-def _describe_readers(
-    orders: ConfidentialTrials, *, is_trusting: bool, is_private: bool
-) -> tuple[str, ...]:
-    whose = "of each trial" if len(orders.course.trials) > 1 else "of the training"
+def _describe_readers(buyer: Buyer, *, is_trusting: bool, is_private: bool) -> tuple[str, ...]:
+    who = secrecy.name_readers(buyer.choices, is_private=is_private, is_trusting=is_trusting)
+    whose = "of each trial" if len(buyer.seatings) > 1 else "of the training"
     dispute = "If a worker cheats, a dispute shows the validators all rows and the model"
-    dispute += "; --no-dispute prevents that." if orders.choices.workers else "."
-    if not orders.choices.may_dispute:
+    dispute += "; --no-dispute prevents that." if buyer.choices.workers else "."
+    if not buyer.choices.may_dispute:
         dispute = "Validators are shown no row, so a worker that cheats is paid all the same."
     elif is_trusting:
         dispute += " Your node is trusted to name the true validators."
     return (
         f"The two workers {whose}, and any that replace them, can read and keep all rows with "
-        f"their labels, and the model. {orders.name_workers(is_private=is_private)}",
+        f"their labels, and the model. {who}",
         dispute,
         f"{name_public(is_private=is_private)} can see the accounts, any pretrained base, and each "
         "part's size, price and time. Nodes get only encrypted bytes.",
     )
 
 
-def _summarize(course: TrainingCourse, book: OrderBook, rows: int) -> BoughtStates:
-    numbers = [number for passed in course.passed for number in passed]
-    orders = [order for number in numbers for order in book.of_part(number)]
-    accepted = [order for order in orders if order.judgement is Judgement.ACCEPTED]
+def _summarize(states: TrainingStates, book: OrderBook, rows: int) -> BoughtStates:
+    numbers = [number for passed in states.course.passed for number in passed]
+    accepted = [order for number in numbers for order in book.list_accepted(number)]
     return BoughtStates(
-        states=[[require(course.state_after(n), "passed") for n in it] for it in course.passed],
-        load=course.load,
-        ids=_list_ids(course),
+        states=states.list_states(),
+        load=states.load,
+        ids=_list_ids(states),
         checked_parts=len({order.number for order in accepted if order.checked_rows}),
         workers=tuple(sorted({it.worker for it in accepted if it.end is OrderEnd.PAID})),
         liars=tuple(sorted(book.liars)),

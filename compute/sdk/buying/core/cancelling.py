@@ -21,7 +21,7 @@ def choose_parts(
 ) -> list[JobView]:
     """Choose so few jobs of a batch that it gains, and keeps its bound, even if all are delivered.
 
-    fee: of one cancellation. spent_fees: of earlier ones. left: what the bound on cost still allows.
+    fee: that of one cancellation. spent_fees: those of earlier ones. left: what the bound allows.
     """
     if not fee:
         return list(jobs)

@@ -91,9 +91,9 @@ class WorkerDraw:
 def share_sample(rows: Sequence[int], sample: int, secret: bytes) -> list[int]:
     """Share the sample of a whole batch among parts with so many rows.
 
-    Each part gets its share, rounded down. The remaining rows go to different parts, which are drawn
-    by what the rounding has taken from them. So a part with few rows may get none, and its worker
-    cannot know that. The same secret gives the same shares, also after an interruption.
+    Each part gets its share, rounded down. The remaining rows go to different parts, which are
+    drawn by what the rounding has taken from them. So a part with few rows may get none, and its
+    worker cannot know that. The same secret gives the same shares, also after an interruption.
     """
     total = sum(rows)
     counts, lots = [], []

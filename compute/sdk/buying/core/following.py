@@ -26,7 +26,7 @@ _REFUNDS: Final = {OUTPUT_DOUBTED: OrderEnd.FOUND_WRONG, OUTPUT_WITHHELD: OrderE
 
 
 def look(buyer: Buyer) -> None:
-    """Ask for all that is undecided. Of many confidential orders, those that have waited longest."""
+    """Ask for all that is undecided. Many confidential orders take turns."""
     book = buyer.book
     for job in [job for job in buyer.tracked if job not in book.active]:
         del buyer.tracked[job]
@@ -128,8 +128,10 @@ def _close_job(buyer: Buyer, order: Order, view: JobView) -> None:
         seats.note_busy(buyer, order)
     if limit:
         buyer.pause(limit)
-    elif buyer.terms.confidential:  # The node now has room for another part.
-        buyer.resume_s, buyer.pause_blocks = -math.inf, 1
+    else:
+        buyer.pause_blocks = 1
+        if buyer.terms.confidential:  # The node now has room for another part.
+            buyer.resume_s = -math.inf
     _tell_end(buyer, book.orders[job])
 
 

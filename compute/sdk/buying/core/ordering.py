@@ -56,31 +56,35 @@ def order_next(buyer: Buyer) -> None:
     if not series.uploads:
         return
     upload = series.uploads.popleft()
-    if isinstance(upload.order, SubmitJob):
-        try:
-            # The order still lacks its envelope, so only its payment is certain.
-            _require_within(buyer, upload.order.payment)
-        except Invalid as fault:
-            buyer.refusal = fault
-            return
+    # The order may still lack its envelope, so only its payment is certain.
+    if isinstance(upload.order, SubmitJob) and not _is_within(buyer, upload.order.payment):
+        return
     series.payments.append(upload.order.payment)
     buyer.effects.append(upload)
 
 
 def sign(buyer: Buyer, uploaded: Uploaded) -> None:
     """Have an order signed, now that the node has its inputs."""
-    order, buyer.pause_blocks = uploaded.order, 1
-    fee = pricing.reserve_fees(buyer, order) if isinstance(order, SubmitJob) else Amount(0)
+    order, fee = uploaded.order, Amount(0)
+    if isinstance(order, SubmitJob):
+        fee = pricing.reserve_fees(buyer, order)
+        if not _is_within(buyer, order.payment + fee):
+            return
     buyer.effects.append(Sign(order, order.payment, fee, uploaded.number, uploaded.held_bytes))
 
 
-def require_affordable(buyer: Buyer, order: SubmitJob) -> None:
-    """Refuse an order that the bound on cost does not cover. Raises `max_cost_exceeded`."""
-    _require_within(buyer, order.payment + pricing.reserve_fees(buyer, order))
+def is_affordable(buyer: Buyer, order: SubmitJob) -> bool:
+    """Tell whether the bound on cost covers an order. If not, the run orders no more."""
+    return _is_within(buyer, order.payment + pricing.reserve_fees(buyer, order))
 
 
-def _require_within(buyer: Buyer, more: int) -> None:
-    require_within(buyer.terms.max_cost, Amount(buyer.book.spent), more, "the next part")
+def _is_within(buyer: Buyer, more: int) -> bool:
+    try:
+        require_within(buyer.terms.max_cost, Amount(buyer.book.spent), more, "the next part")
+    except Invalid as fault:
+        buyer.refusal = buyer.refusal or fault
+        return False
+    return True
 
 
 def _list_due(buyer: Buyer) -> list[int]:

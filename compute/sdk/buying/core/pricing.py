@@ -37,7 +37,7 @@ from p2p_aios.types.confidential import (
     PayParts,
 )
 from p2p_aios.types.engines import EnginePart
-from p2p_aios.units import ZERO_HASH, Address, Amount, format_amount
+from p2p_aios.units import ZERO_HASH, Address, Amount, Epoch, format_amount
 
 ANY_BLOB: Final = cid_of(b"")
 """Stands for an input of an order that is not uploaded yet."""
@@ -166,7 +166,7 @@ def reserve_fees(buyer: Buyer, order: SubmitJob) -> Amount:
     return Amount(highest_fee(buyer, order) + count_later_fees(buyer))
 
 
-def price_accusation(tariff: JobTariff, epoch: int, seats: int) -> Amount:
+def price_accusation(tariff: JobTariff, epoch: Epoch, seats: int) -> Amount:
     """Find the fee of an accusation, which has a key for each member of the committee."""
     accusation = Accusation(PART_ROWS_MAX - 1, epoch, (bytes(145),) * seats, _LONGEST_NODE)
     return tariff.fee(DisputePart(ZERO_HASH, accusation))
@@ -193,8 +193,7 @@ def _price(buyer: Buyer, number: int, part: EnginePart, workers: Sequence[BatchO
         wanted = tariff.usual_payment(first)
         if len(covers := list_covers(list_present(buyer, able), wanted)) < buyer.copies:
             covers = list_covers(able, wanted)
-        cover = min(sorted(covers)[-buyer.copies :], default=wanted)
-        payment = Amount(max(payment, min(wanted, cover)))
+        payment = tariff.usual_payment(first, min(sorted(covers)[-buyer.copies :], default=None))
     if not find_takers(workers, payment):
         advice = advise_price(buyer.book.parts, list_present(buyer, workers) or workers)
         raise Invalid(

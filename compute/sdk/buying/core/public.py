@@ -1,4 +1,4 @@
-"""The policy of a public batch: the chain draws its workers, so it only keeps their places filled."""
+"""The policy of a public batch: the chain draws its workers, so it only fills their places."""
 
 from collections.abc import Sequence
 

@@ -105,6 +105,9 @@ def judge(buyer: Buyer, checked: Checked) -> None:
     if ZERO_HASH in wrong:  # The sample of an earlier copy has missed that row.
         for order in book.list_accepted(check.number):
             book.change(order.job, judgement=Judgement.WRONG, wrong_row=wrong[ZERO_HASH])
+    is_outdated = check.has_results and not (wrong or book.parts[check.number].is_fetched)
+    if is_outdated:  # The results that stood for a second copy were a liar's.
+        return check_more(buyer)
     is_compared = len(check.orders) + check.has_results > 1 and not wrong
     for order in check.orders:
         if not book.orders[order.job].is_unchecked:

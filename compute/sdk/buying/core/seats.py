@@ -1,4 +1,4 @@
-"""The policy of a confidential training: each trial keeps its two workers, and goes part by part."""
+"""The policy of a confidential training: each trial keeps its two workers from part to part."""
 
 from collections.abc import Sequence
 from typing import Final

@@ -125,7 +125,8 @@ def _admit_order(buyer: Buyer, signed: Signed, action: SubmitJob) -> bool:
     is_barred = worker in book.liars or any(it.worker == worker for it in book.list_copies(number))
     if buyer.refusal or is_barred or not results.count_unordered(buyer, number):
         return False
-    ordering.require_affordable(buyer, action)
+    if not ordering.is_affordable(buyer, action):
+        return False
     book.add(Order(signed.id, number, worker, action.payment, signed.sign.held_bytes, signed.raw))
     buyer.track(signed.id).is_wanted = True
     buyer.crowded.discard(number)

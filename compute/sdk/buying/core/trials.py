@@ -107,6 +107,7 @@ def note_passed(buyer: Buyer, passed: Passed) -> None:
     trial = buyer.trials[passed.number]
     if passed.first == len(trial.passed):
         trial.passed += passed.parts[: trial.paid_parts - passed.first]
+        buyer.pause_blocks = 1
 
 
 def restore_inputs(buyer: Buyer) -> None:
