@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from compute.sdk.buying.core.records import PutPart
 from compute.sdk.buying.journal import PartJournal
 from p2p_aios.crypto.keystore import load_keystore
 
@@ -54,15 +55,15 @@ def check_run(net, aios, command, summary, before):
 @contextmanager
 def interrupted(is_due):
     """Ctrl-C comes as soon as the journal has noted such a part."""
-    note = PartJournal.note
+    store = PartJournal.store
 
-    def note_and_stop(journal, number, *results, **changes):
-        note(journal, number, *results, **changes)
-        if is_due(journal.parts[number]):
+    def store_and_stop(journal, writes):
+        store(journal, writes)
+        if any(isinstance(write, PutPart) and is_due(write.entry) for write in writes):
             raise KeyboardInterrupt
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(PartJournal, "note", note_and_stop)
+        patch.setattr(PartJournal, "store", store_and_stop)
         yield
 
 

@@ -8,7 +8,6 @@ import pytest
 import trio
 
 from compute.sdk.batches import BatchTerms, Confidentiality, open_batch
-from compute.sdk.buying.confidential.book import OrderBook
 from compute.sdk.buying.journal import journal_place, open_part_journal
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.sdk.sender import Sender
@@ -25,6 +24,11 @@ class Killed(Exception):
 def terms_for(*workers, part_rows=40, max_cost=None, window=None, **choices):
     named = tuple(worker.key.address for worker in workers)
     return BatchTerms(None, part_rows, window, max_cost, Confidentiality(named, **choices))
+
+
+def checking_each_part(*workers, check=1 / 40, **choices):
+    """Terms under which the sample has a row of each part, so that no lie depends on the draw."""
+    return terms_for(*workers, check=check, **choices)
 
 
 class Purchase:
@@ -67,7 +71,9 @@ class Purchase:
     def jobs(self):
         """Those on the chain."""
         with open_part_journal(journal_place(self.out)) as journal:
-            return [job for id in OrderBook(journal).orders if (job := self.net.read(read_job, id))]
+            return [
+                job for id in journal.read_book().orders if (job := self.net.read(read_job, id))
+            ]
 
     def has_told(self, words):
         return any(words in note for note in self.notes)

@@ -18,7 +18,7 @@ from compute.batch.api import RequestReader, read_record
 from compute.batch.embedding_requests import EmbeddingRequests
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.sdk.batches import BatchTask, BatchTerms, open_batch
-from compute.sdk.buying import parts as batch_orders
+from compute.sdk.buying.core import fetching
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.sdk.blobs import Blobs
@@ -136,7 +136,7 @@ def test_a_lost_output_is_bought_again_but_not_for_ever(net, aios, monkeypatch):
     before, line = account(net), (*PREDICT, "-o", "d.csv", "--yes")
     with monkeypatch.context() as patch:
         patch_buyer(patch, Blobs, "find", find_nothing)
-        patch.setattr(batch_orders, "PATIENCE_S", 0)
+        patch.setattr(fetching, "UNSERVED_S", 0)
         errors = refusal(aios, *line)
     assert "3 times in vain" in errors
     assert "part 1 must be ordered again" in errors

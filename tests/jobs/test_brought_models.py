@@ -19,7 +19,8 @@ from compute.contributor.api import BatchConsent
 from compute.contributor.standalone.inputs import InputFetcher
 from compute.engines import list_engines
 from compute.sdk.batches import BatchTerms, DisputeOutcome
-from compute.sdk.buying.confidential import desk, draw
+from compute.sdk.buying.confidential import parts
+from compute.sdk.buying.core.draw import WorkerDraw
 from compute.sdk.buying.offers import require_opt_ins
 from compute.service.models import ServedModels
 from p2p_aios import jobs
@@ -242,7 +243,7 @@ class TestWithAnHonestWorker:
             return await put(calls, blob, job, cid)
 
         put, sent = TransitCalls.put, Counter()
-        monkeypatch.setattr(desk, "RENEWING_S", 0.01)
+        monkeypatch.setattr(parts, "RENEWING_S", 0.01)
         patch_buyer(monkeypatch, TransitCalls, "put", put_slowly)
         assert Purchase(net, "slow.csv", JOB).finish(terms_for()).parts == 1
 
@@ -266,7 +267,7 @@ class TestWithAnHonestWorker:
         check_run(net, aios, COMMAND, buying.result(), before)
 
     def test_a_dispute_catches_a_liar(self, net, monkeypatch):
-        def favour(offers):
+        def favour(_draw, offers):
             return max(offers, key=lambda offer: offer.address == liar.key.address)
 
         # A row and a result of nearly the largest size.
@@ -275,7 +276,7 @@ class TestWithAnHonestWorker:
         onnx.save(onnx.parser.parse_model(graph), "wide.onnx")
         np.savez("wide.npz", x=np.resize(WEIGHTS, (1, 1_150_000)))
         purchase = Purchase(net, "wide.parquet", ("predict", "wide.npz", "wide.onnx"))
-        monkeypatch.setattr(draw, "draw_by_bond", favour)
+        monkeypatch.setattr(WorkerDraw, "draw_by_bond", favour)
         with net.working() as liar, liar.lying():
             summary = purchase.finish(terms_for())
             assert [dispute.outcome for dispute in summary.disputes] == [DisputeOutcome.STRUCK]

@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from compute.sdk.buying.pacing import Pacing
+from compute.sdk.buying.core.state import Buyer
 from p2p_aios import jobs
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.lookup import list_open_jobs
@@ -136,7 +136,7 @@ def test_a_wait_for_the_node_is_not_called_calculating(aios, monkeypatch):
     shown, waiting = set(), "waiting for the node's limits"
     monkeypatch.setattr(PhaseProgress, "show", lambda _, name, *__: shown.add(name))
     monkeypatch.setattr(
-        Pacing, "is_waiting", property(lambda _: not shown & {waiting, "calculating"})
+        Buyer, "is_waiting", property(lambda _: not shown & {waiting, "calculating"})
     )
     aios(*predicting("held", 5), "--yes")
     assert waiting in shown

@@ -11,8 +11,8 @@ from compute.contributor import site
 from compute.contributor.api import BatchConsent
 from compute.sdk.batches import BatchTerms, Confidentiality, open_batch
 from compute.sdk.buying import offers
-from compute.sdk.buying.confidential import parts
-from compute.sdk.buying.confidential.book import OrderBook
+from compute.sdk.buying.core import confidential
+from compute.sdk.buying.core.book import OrderBook
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
@@ -52,10 +52,18 @@ def test_each_task_gives_the_bytes_of_a_local_run(net, aios, worker, job, text, 
     assert (
         ("up to 64 rows" in quote.readers[1]) == ("weights" in quote.readers[1]) == (job is TABLE)
     )
-    assert summary.checked_rows == quote.confidential.checked_rows == (3 if job is TABLE else 1)
+    assert summary.checked_rows == quote.confidential.checked_rows == (2 if job is TABLE else 1)
     assert (summary.paid, summary.workers) == (quote.payment, (worker.key.address,))
     assert [job.code for job in purchase.jobs] == [None] * summary.parts
     aios("verify", "job", out, "--all")
+
+
+def test_the_buyer_repeats_its_share_of_a_job_whose_parts_have_one_row(net):
+    Path("twenty.csv").write_text("".join(Path("new.csv").read_text().splitlines(True)[:21]))
+    purchase = Purchase(net, "single.csv", ("predict", "twenty.csv", "model"))
+    terms = terms_for(part_rows=1, check=0.1)
+    quote, summary = purchase.quote(terms), purchase.finish(terms)
+    assert (summary.parts, summary.checked_rows, quote.confidential.checked_rows) == (20, 2, 2)
 
 
 def test_a_worker_names_its_draft_model_and_gives_the_same_bytes(net):
@@ -80,7 +88,7 @@ def test_the_quote_bounds_both_copies_and_all_fees(net, aios, worker, second):
         purchase.run(replace(terms, max_cost=quote.payment + quote.fees - 1))
     assert not [*Path().glob("twice.csv*")]
     summary = purchase.finish(replace(terms, max_cost=quote.payment + quote.fees))
-    assert (summary.paid, summary.compared_rows, summary.checked_rows) == (quote.payment, 120, 3)
+    assert (summary.paid, summary.compared_rows, summary.checked_rows) == (quote.payment, 120, 2)
     assert account(net).nonce - purchase.before.nonce <= 6 + 3
     workers = {job.id: job.worker for job in purchase.jobs}
     for part in read_record("twice.csv").parts:
@@ -97,7 +105,7 @@ def test_little_room_in_transit_only_makes_it_wait(net, monkeypatch):
         counts.append(len(book.list_open()))
 
     monkeypatch.setattr(OrderBook, "add", add_and_count)
-    monkeypatch.setattr(parts, "TRANSIT_BYTES", 1)
+    monkeypatch.setattr(confidential, "TRANSIT_BYTES", 1)
     Purchase(net, "narrow.csv").finish(terms_for(twice=True))
     assert counts == [1, 2] * 3
 

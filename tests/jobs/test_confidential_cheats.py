@@ -9,8 +9,8 @@ import pytest
 from compute.batch.encryption import PartCipher
 from compute.batch.parts import RowResult
 from compute.sdk.batches import DisputeOutcome, cancel_batch
-from compute.sdk.buying.confidential import desk, draw
-from compute.sdk.buying.confidential.book import OrderBook
+from compute.sdk.buying.core import fetching
+from compute.sdk.buying.core.draw import WorkerDraw
 from compute.sdk.buying.journal import journal_place, open_part_journal
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.confidential import orders
@@ -27,7 +27,7 @@ from p2p_aios.types.confidential import (
     PayParts,
 )
 from tests.jobs.buying import alice, ask, patch_buyer, wait_until
-from tests.jobs.confidential import Purchase, killed, terms_for
+from tests.jobs.confidential import Purchase, checking_each_part, killed
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios", "worker", "table_model")]
 
@@ -37,10 +37,10 @@ def cheat(net, monkeypatch):
     """A worker that wins every draw in which it takes part."""
     with net.working() as started:
 
-        def favour(workers):
+        def favour(_draw, workers):
             return max(workers, key=lambda offer: offer.address == started.key.address)
 
-        monkeypatch.setattr(draw, "draw_by_bond", favour)
+        monkeypatch.setattr(WorkerDraw, "draw_by_bond", favour)
         yield started
 
 
@@ -80,7 +80,7 @@ def outcomes(summary):
 def test_a_liar_is_accused_once_and_gets_nothing(net, worker, cheat, out, check, cheating):
     purchase = Purchase(net, out)
     with cheating(cheat):
-        summary = purchase.finish(terms_for(check=check))
+        summary = purchase.finish(checking_each_part(check=check))
     assert outcomes(summary) == [(DisputeOutcome.STRUCK, 40)]
     assert (summary.workers, summary.struck) == ((worker.key.address,), (cheat.key.address,))
     assert (summary.repeated_cost, cheat.has_bond, worker.has_bond) == (0, False, True)
@@ -92,7 +92,7 @@ def test_twice_finds_one_false_row_among_ten_thousand(net, aios, worker, cheat):
     Path("many.csv").write_text("\n".join([header, *(lines * 84)[:10_000]]))
     purchase = Purchase(net, "one.csv", ("predict", "many.csv", "model"))
     with changing(cheat, 4321, last_digit, part=2):
-        summary = purchase.finish(terms_for(twice=True, check=0, part_rows=5000))
+        summary = purchase.finish(checking_each_part(twice=True, check=0, part_rows=5000))
     assert outcomes(summary) == [(DisputeOutcome.STRUCK, 64)]
     assert (summary.disputes[0].part, cheat.has_bond, worker.has_bond) == (2, False, True)
     aios("verify", "job", "one.csv")
@@ -102,9 +102,9 @@ def test_both_copies_may_be_false(net, worker, cheat):
     purchase = Purchase(net, "both.csv")
     with net.working() as other, changing(cheat, 3, last_digit), changing(other, 99, last_digit):
         with pytest.raises(Invalid, match=r"no_worker.*has cheated"):
-            purchase.run(terms_for(cheat, other, twice=True, check=0, part_rows=120))
+            purchase.run(checking_each_part(cheat, other, twice=True, check=0, part_rows=120))
         assert (cheat.has_bond, other.has_bond) == (False, False)
-    summary = purchase.finish(terms_for(worker, check=1))
+    summary = purchase.finish(checking_each_part(worker, check=1))
     assert sorted(outcomes(summary)) == [(DisputeOutcome.STRUCK, 56), (DisputeOutcome.STRUCK, 64)]
 
 
@@ -123,18 +123,18 @@ def test_the_output_of_another_worker_cannot_be_copied(net, worker, cheat):
         patch.object(worker.agent.pool, "answer", answer),
         patch.object(cheat.agent.pool, "answer", copy),
     ):
-        summary = Purchase(net, "copied.csv").finish(terms_for(twice=True, part_rows=120))
+        summary = Purchase(net, "copied.csv").finish(checking_each_part(twice=True, part_rows=120))
     assert outcomes(summary) == [(DisputeOutcome.STRUCK, 64)]
     assert (summary.compared_rows, summary.checked_rows) == (0, 120)
 
 
 def test_paid_parts_of_a_liar_are_bought_again(net, worker, cheat, monkeypatch):
-    monkeypatch.setattr("compute.sdk.buying.confidential.parts.TRANSIT_BYTES", 1)
+    monkeypatch.setattr("compute.sdk.buying.core.confidential.TRANSIT_BYTES", 1)
     purchase = Purchase(net, "late.csv")
     with changing(cheat, 0, last_digit), killed(PayParts, is_sent=True):
-        purchase.run(terms_for(check=0))
+        purchase.run(checking_each_part(check=0))
     with cheat.returning_rubbish():
-        summary = purchase.finish(terms_for(check=0))
+        summary = purchase.finish(checking_each_part(check=0))
     assert (summary.repeated_parts, summary.workers) == (1, (worker.key.address,))
 
 
@@ -142,16 +142,16 @@ def test_paid_parts_of_a_liar_are_bought_again(net, worker, cheat, monkeypatch):
 def test_an_accusation_outlives_the_buyer_and_the_worker(net, cheat, is_sent):
     purchase = Purchase(net, f"hidden-{is_sent}.csv", ("embed", "texts.csv", "encoder"))
     with cheat.lying(), killed(DisputePart, is_sent=is_sent):
-        purchase.run(terms_for())
+        purchase.run(checking_each_part())
     with cheat.withholding():
-        assert outcomes(purchase.finish(terms_for())) == [(DisputeOutcome.STRUCK, 1)]
+        assert outcomes(purchase.finish(checking_each_part())) == [(DisputeOutcome.STRUCK, 1)]
 
 
 def test_without_a_verdict_a_liar_is_paid_and_its_results_are_discarded(net, cheat, monkeypatch):
     purchase = Purchase(net, "unable.csv")
     monkeypatch.setattr(PartKey, "disclose", lambda *_: bytes(145))
     with cheat.lying():
-        summary = purchase.finish(terms_for())
+        summary = purchase.finish(checking_each_part())
     assert outcomes(summary) == [(DisputeOutcome.PAID, 40)]
     assert summary.repeated_cost > 0
     assert cheat.has_bond
@@ -161,13 +161,18 @@ def test_without_a_verdict_a_liar_is_paid_and_its_results_are_discarded(net, che
 def test_without_disputes_no_row_is_shown(net, worker, cheat, monkeypatch):
     monkeypatch.setattr(PartKey, "disclose", lambda *_: pytest.fail("a row was shown"))
     with cheat.lying():
-        summary = Purchase(net, "silent.csv").finish(terms_for(worker, cheat, may_dispute=False))
+        summary = Purchase(net, "silent.csv").finish(
+            checking_each_part(worker, cheat, may_dispute=False)
+        )
     assert (summary.disputes, summary.struck, cheat.has_bond) == ((), (cheat.key.address,), True)
 
 
 def test_a_worker_that_signs_for_nothing_is_fined(net, worker, cheat, monkeypatch):
-    monkeypatch.setattr(desk, "UNSERVED_S", 0)
-    bond, terms = cheat.record.bond, terms_for(worker, cheat, part_rows=120, may_dispute=False)
+    monkeypatch.setattr(fetching, "UNSERVED_S", 0)
+    bond, terms = (
+        cheat.record.bond,
+        checking_each_part(worker, cheat, part_rows=120, may_dispute=False),
+    )
     with cheat.withholding():
         summary = Purchase(net, "withheld.csv").finish(terms)
     assert outcomes(summary) == [(DisputeOutcome.WITHHELD, 0)]
@@ -175,10 +180,10 @@ def test_a_worker_that_signs_for_nothing_is_fined(net, worker, cheat, monkeypatc
 
 
 def test_a_bound_with_room_for_one_demand_lets_all_be_made(net, cheat, monkeypatch):
-    monkeypatch.setattr(desk, "UNSERVED_S", 0)
+    monkeypatch.setattr(fetching, "UNSERVED_S", 0)
     purchase = Purchase(net, "bounded.csv")
-    quote = purchase.quote(terms_for(cheat))
-    terms = terms_for(cheat, max_cost=quote.payment + quote.fees)
+    quote = purchase.quote(checking_each_part(cheat))
+    terms = checking_each_part(cheat, max_cost=quote.payment + quote.fees)
     with cheat.withholding():
         with killed(SubmitJob, is_sent=True, after=2):
             purchase.run(terms)
@@ -191,11 +196,11 @@ def test_an_accusation_that_comes_too_late_does_not_count_as_made(net, cheat):
     purchase = Purchase(net, "overdue.csv")
     with cheat.lying():
         with patch.object(orders, "CHECK_BLOCKS", 600), killed(DisputePart, is_sent=False):
-            purchase.run(terms_for(part_rows=120))
+            purchase.run(checking_each_part(part_rows=120))
         net.advance_until(lambda: [job.code for job in purchase.jobs] == [NOT_CHECKED])
-    purchase.finish(terms_for(part_rows=120))
+    purchase.finish(checking_each_part(part_rows=120))
     with open_part_journal(journal_place(purchase.out)) as journal:
-        book = OrderBook(journal)
+        book = journal.read_book()
     assert (book.liars, book.accusations) == ({cheat.key.address}, {})
 
 
@@ -203,7 +208,7 @@ def test_a_cancellation_lets_no_liar_off(net, cheat):
     purchase = Purchase(net, "cancelled.csv")
     with cheat.lying():
         with killed(SubmitJob, is_sent=True):
-            purchase.run(terms_for())
+            purchase.run(checking_each_part())
         ended = ask(
             net, lambda client: cancel_batch(client, alice(net), purchase.out, notes=purchase.notes)
         )
@@ -225,7 +230,7 @@ def test_a_worker_that_cannot_reach_the_buyer_is_replaced(net, worker, cheat, mo
         return await fetch(calls, job, cid)
 
     monkeypatch.setattr(TransitCalls, "fetch", fetch_for_others)
-    summary = purchase.finish(terms_for(part_rows=120))
+    summary = purchase.finish(checking_each_part(part_rows=120))
     assert (summary.workers, summary.struck) == ((worker.key.address,), ())
     assert purchase.has_told("cannot reach")
     assert len({envelope_of(job.order).salt for job in purchase.jobs}) == 2
@@ -241,9 +246,9 @@ def test_validators_pass_on_an_output_that_the_buyer_cannot_reach(net, worker, m
             raise cut_off()
         return await fetch(calls, job, cid)
 
-    monkeypatch.setattr(desk, "UNSERVED_S", 0)
+    monkeypatch.setattr(fetching, "UNSERVED_S", 0)
     patch_buyer(monkeypatch, TransitCalls, "fetch", fetch_when_served)
-    assert outcomes(purchase.finish(terms_for(worker, part_rows=120))) == [
+    assert outcomes(purchase.finish(checking_each_part(worker, part_rows=120))) == [
         (DisputeOutcome.SERVED, 0)
     ]
     assert purchase.has_told("cannot reach each other")

@@ -11,11 +11,11 @@ from compute.batch.parts import RowResult
 from compute.contributor.standalone.confidential import ConfidentialParts
 from compute.fitting.api import read_state
 from compute.sdk.batches import DisputeOutcome, cancel_batch
-from compute.sdk.buying.confidential import desk, settling
-from compute.sdk.buying.confidential.book import ConfidentialOrder
-from compute.sdk.buying.confidential.course import TrainingCourse
-from compute.sdk.buying.confidential.results import PartResults
-from compute.sdk.buying.confidential.settling import OrderSettler
+from compute.sdk.buying.confidential.batch import ConfidentialBatch
+from compute.sdk.buying.confidential.parts import EncryptedParts
+from compute.sdk.buying.confidential.states import TrainingStates
+from compute.sdk.buying.core import fetching, settling
+from compute.sdk.buying.core.records import Order
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.confidential.records import check_of
@@ -28,7 +28,7 @@ from p2p_aios.types.confidential import OUTPUT_WITHHELD, CheckStage
 from tests.compute.damage import POISON
 from tests.jobs import test_confidential_trainings as trainings
 from tests.jobs.buying import alice, ask, patch_buyer
-from tests.jobs.confidential import Killed, Purchase, terms_for
+from tests.jobs.confidential import Killed, Purchase, checking_each_part
 from tests.jobs.test_confidential_cheats import cheat as cheat
 from tests.jobs.test_confidential_cheats import outcomes
 
@@ -57,7 +57,7 @@ def oversizing(worker):
         worker.returning_rubbish(bytes(PART_BYTES_MAX + 1)),
         patch.object(ConfidentialParts, "upload", upload_without_job),
         patch.object(part_disputes, "PATIENCE_S", 1),
-        patch.object(desk, "UNSERVED_S", 0),
+        patch.object(fetching, "UNSERVED_S", 0),
     ):
         yield
 
@@ -74,8 +74,8 @@ def cancel(purchase):
 
 
 def test_a_chat_that_cannot_be_summed_costs_the_bond_also_from_the_journal(net, aios, cheat):
-    purchase, terms = Purchase(net, "poisoned.jsonl", CHATS), terms_for(check=0)
-    with poisoning(cheat), dying_at(PartResults, "calculate"):
+    purchase, terms = Purchase(net, "poisoned.jsonl", CHATS), checking_each_part(check=0)
+    with poisoning(cheat), dying_at(ConfidentialBatch, "judge"):
         purchase.run(terms)
     assert outcomes(purchase.finish(terms)) == [(DisputeOutcome.STRUCK, 1)]
     assert not cheat.has_bond
@@ -84,8 +84,8 @@ def test_a_chat_that_cannot_be_summed_costs_the_bond_also_from_the_journal(net, 
 
 def test_a_cancellation_accuses_for_such_a_chat(net, cheat):
     purchase = Purchase(net, "cancelled.jsonl", CHATS)
-    with poisoning(cheat), dying_at(PartResults, "calculate"):
-        purchase.run(terms_for(check=0))
+    with poisoning(cheat), dying_at(ConfidentialBatch, "judge"):
+        purchase.run(checking_each_part(check=0))
     ended = cancel(purchase)
     assert (ended.paid, ended.locked, cheat.has_bond) == (0, 0, False)
     assert purchase.call(lambda batch, client: batch.save_finished(client)) is None
@@ -101,7 +101,7 @@ def test_a_json_job_ends_with_its_own_error_and_pays_nothing_for_it(node, cheat)
 def test_an_output_above_the_limit_is_demanded_and_draws_the_fine(net, cheat):
     bond = cheat.record.bond
     with oversizing(cheat):
-        summary = Purchase(net, "large.csv").finish(terms_for(part_rows=120))
+        summary = Purchase(net, "large.csv").finish(checking_each_part(part_rows=120))
     assert outcomes(summary) == [(DisputeOutcome.WITHHELD, 0)]
     assert bond - cheat.record.bond == summary.paid
 
@@ -112,10 +112,10 @@ def test_such_outputs_count_as_absent_in_a_journal_that_has_them(net, cheat):
     with oversizing(cheat):
         with (
             patch.object(TransitPart, "bytes_max", lambda *_: 64 << 20),
-            patch.object(ConfidentialOrder, "admits", lambda *_: True),
-            dying_at(OrderSettler, "_accuse"),
+            patch.object(Order, "admits", lambda *_: True),
+            dying_at(EncryptedParts, "_prepare_accusation"),
         ):
-            purchase.run(terms_for(cheat, part_rows=60))
+            purchase.run(checking_each_part(cheat, part_rows=60))
         ended = cancel(purchase)
     assert {job.code for job in purchase.jobs} == {OUTPUT_WITHHELD}
     assert (ended.paid, ended.locked, bond - cheat.record.bond) == (0, 0, ended.returned)
@@ -130,15 +130,15 @@ def serving_only_validators(net, monkeypatch):
             raise Unavailable("blob_absent", "it is not served", Trait.UNSERVED)
         return await fetch(calls, job, cid)
 
-    monkeypatch.setattr(desk, "UNSERVED_S", 0)
+    monkeypatch.setattr(fetching, "UNSERVED_S", 0)
     patch_buyer(monkeypatch, TransitCalls, "fetch", fetch_when_served)
 
 
 @pytest.mark.usefixtures("serving_only_validators")
 def test_the_quoted_bound_admits_a_demand_and_an_accusation(net, cheat):
     purchase = Purchase(net, "bounded.csv")
-    quote = purchase.quote(terms_for(cheat))
-    terms = terms_for(cheat, max_cost=quote.payment + quote.fees)
+    quote = purchase.quote(checking_each_part(cheat))
+    terms = checking_each_part(cheat, max_cost=quote.payment + quote.fees)
     with cheat.lying(), pytest.raises(Invalid, match=r"no_worker.*has cheated"):
         purchase.run(terms)
     assert not cheat.has_bond
@@ -148,8 +148,8 @@ def test_the_quoted_bound_admits_a_demand_and_an_accusation(net, cheat):
 @pytest.mark.usefixtures("serving_only_validators")
 def test_demands_for_right_outputs_leave_the_quote_true(net, cheat):
     purchase = Purchase(net, "demanded.csv")
-    quote = purchase.quote(terms_for(cheat))
-    summary = purchase.finish(terms_for(cheat, max_cost=quote.payment + quote.fees))
+    quote = purchase.quote(checking_each_part(cheat))
+    summary = purchase.finish(checking_each_part(cheat, max_cost=quote.payment + quote.fees))
     assert outcomes(summary) == [(DisputeOutcome.SERVED, 0)] * 3
 
 
@@ -164,25 +164,25 @@ def test_an_output_that_the_node_refuses_is_demanded_and_then_accused(net, cheat
     patch_buyer(monkeypatch, TransitCalls, "put", refuse_rubbish)
     with cheat.returning_rubbish():
         purchase = Purchase(net, "refused.csv")
-        summary = purchase.finish(terms_for(part_rows=120))
+        summary = purchase.finish(checking_each_part(part_rows=120))
     assert purchase.has_told("the validators are asked for the output of part 1")
     assert [dispute.outcome for dispute in summary.disputes] == [DisputeOutcome.STRUCK]
     assert not cheat.has_bond
 
 
 def test_an_accusation_that_is_refused_holds_up_only_its_order(net, cheat, worker, monkeypatch):
-    purchase, show = Purchase(net, "alone.csv"), OrderSettler._show_inputs
+    purchase, show = Purchase(net, "alone.csv"), EncryptedParts._show_inputs
 
-    async def refuse_until_the_other_is_paid(settler, order):
-        paid = (it for it in settler._book.orders.values() if not it.is_open)
+    async def refuse_until_the_other_is_paid(carrier, order):
+        paid = (it for it in carrier.buyer.book.orders.values() if not it.is_open)
         if not (purchase.has_told("cannot be disputed now") and any(paid)):
             raise Invalid("body_too_large", "it is not taken")
-        await show(settler, order)
+        await show(carrier, order)
 
     monkeypatch.setattr(settling, "SHOWING_BLOCKS", 2)
-    monkeypatch.setattr(OrderSettler, "_show_inputs", refuse_until_the_other_is_paid)
+    monkeypatch.setattr(EncryptedParts, "_show_inputs", refuse_until_the_other_is_paid)
     with cheat.returning_rubbish():
-        summary = purchase.finish(terms_for(cheat, worker, part_rows=120))
+        summary = purchase.finish(checking_each_part(cheat, worker, part_rows=120))
     assert (summary.workers, cheat.has_bond) == ((worker.key.address,), False)
 
 
@@ -221,7 +221,7 @@ def test_a_useless_model_that_a_journal_has_accepted_is_bought_again(net, worker
     purchase = trainings.Purchase(net, "accepted")
     with (
         colluding(net, without_parameters, 3) as pair,
-        patch.object(TrainingCourse, "judge", lambda _course, _number, it: read_state(it)),
+        patch.object(TrainingStates, "_judge", lambda _states, _number, it: read_state(it)),
         pytest.raises(Invalid, match="training_malformed"),
     ):
         purchase.run(trainings.terms_for(*pair, check=0))

@@ -7,9 +7,12 @@ from unittest.mock import patch
 import pytest
 
 from compute.sdk.batches import cancel_batch
-from compute.sdk.buying.confidential import desk
-from compute.sdk.buying.confidential.book import OrderBook
-from compute.sdk.buying.confidential.draw import WorkerDraw
+from compute.sdk.buying.core import state
+from compute.sdk.buying.core.draw import WorkerDraw
+from compute.sdk.buying.core.messages import Refused
+from compute.sdk.buying.core.records import Order
+from compute.sdk.buying.driver import Driver
+from compute.sdk.buying.journal import PartJournal
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.confidential import orders
 from p2p_aios.ledger.compute.records import JobStatus
@@ -39,15 +42,17 @@ def test_the_buyer_dies_at_a_transaction(net, kind, is_sent):
 
 
 def test_the_buyer_dies_once_within_each_change_of_an_order(net):
-    purchase, store, seen = Purchase(net, "often.csv"), OrderBook._store, set()
+    purchase, write, seen = Purchase(net, "often.csv"), PartJournal._write, set()
 
-    def store_and_die(book, order):
-        store(book, order)
-        if (state := (order.worker, order.output, order.judgement, order.end)) not in seen:
-            seen.add(state)
+    def write_and_die(journal, change):
+        write(journal, change)
+        if not isinstance(change, Order):
+            return
+        if (stage := (change.worker, change.output, change.judgement, change.end)) not in seen:
+            seen.add(stage)
             raise Killed
 
-    with net.working(), patch.object(OrderBook, "_store", store_and_die):
+    with net.working(), patch.object(PartJournal, "_write", write_and_die):
         terms = terms_for(twice=True, part_rows=120)
         for _ in range(2 * 4):
             with pytest.raises(Killed):
@@ -86,17 +91,18 @@ def test_a_silent_worker_is_replaced(net, worker):
 
 
 def test_a_worker_stops_between_the_draw_and_the_order(net, worker, monkeypatch):
-    purchase, place, turns = Purchase(net, "gone.csv"), desk.OrderDesk.place, count()
+    purchase, send, turns = Purchase(net, "gone.csv"), Driver._send, count()
 
-    async def place_late(*arguments):
+    async def send_late(*arguments):
         if next(turns):
-            return await place(*arguments)
+            return await send(*arguments)
         worker.stop()
-        assert not await place(*arguments)
+        answer = await send(*arguments)
+        assert isinstance(answer, Refused)
         worker.start()
-        return False
+        return answer
 
-    monkeypatch.setattr(desk.OrderDesk, "place", place_late)
+    monkeypatch.setattr(Driver, "_send", send_late)
     purchase.finish(terms_for(worker))
     assert len(purchase.jobs) == 3
 
@@ -108,7 +114,7 @@ def test_a_part_queues_for_a_worker_that_others_keep_busy(net, monkeypatch):
 
 def test_a_copy_that_cannot_wait_is_calculated_before_it_is_paid(net, monkeypatch):
     purchase, terms = Purchase(net, "alone.csv"), terms_for(twice=True, part_rows=120)
-    monkeypatch.setattr(desk, "HURRY_BLOCKS", 10**6)
+    monkeypatch.setattr(state, "HURRY_BLOCKS", 10**6)
     with net.working() as slow:
         with slow.paused(), killed(PayParts, is_sent=True):
             purchase.run(terms)
@@ -132,12 +138,12 @@ def test_the_buyer_comes_back_after_the_chain_has_paid(net, monkeypatch, is_lost
 
     patch_buyer(monkeypatch, TransitCalls, "fetch", fetch_what_is_left)
     summary = purchase.finish(terms_for())
-    assert (first.code, summary.checked_rows, count_paid(purchase)) == (NOT_CHECKED, 3, 3 + is_lost)
+    assert (first.code, summary.checked_rows, count_paid(purchase)) == (NOT_CHECKED, 2, 3 + is_lost)
     assert summary.repeated_parts == purchase.has_told("paid it unchecked") == is_lost
 
 
 def test_a_running_batch_is_cancelled_keeps_its_checked_rows_and_goes_on(net, worker, monkeypatch):
-    monkeypatch.setattr("compute.sdk.buying.confidential.parts.TRANSIT_BYTES", 1)
+    monkeypatch.setattr("compute.sdk.buying.core.confidential.TRANSIT_BYTES", 1)
     purchase = Purchase(net, "ended.csv")
     with worker.paused(), ThreadPoolExecutor(1) as thread:
         running = thread.submit(purchase.run, terms_for())
@@ -169,7 +175,7 @@ def test_open_parts_keep_their_journal_after_a_cancellation_that_does_not_wait(n
 
 def test_only_checked_rows_are_saved(net):
     purchase = Purchase(net, "saved.csv")
-    with patch("compute.sdk.buying.confidential.results.check_copies", side_effect=Killed):
+    with patch("compute.sdk.buying.confidential.batch.check_copies", side_effect=Killed):
         with pytest.raises(Killed):
             purchase.run(terms_for(part_rows=120))
         assert purchase.call(lambda batch, _: batch.save_finished(None)) is None

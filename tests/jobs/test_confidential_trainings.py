@@ -19,9 +19,9 @@ from compute.contributor.trainings.placing import TrainingPlacer
 from compute.fitting.api import FailureCause, read_state
 from compute.planning.training_job import plan_training
 from compute.sdk.batches import DisputeOutcome
-from compute.sdk.buying.confidential import desk, training, trials
-from compute.sdk.buying.confidential.book import OrderBook
-from compute.sdk.buying.confidential.draw import WorkerDraw
+from compute.sdk.buying.confidential import training
+from compute.sdk.buying.core import fetching, seats
+from compute.sdk.buying.core.draw import WorkerDraw
 from compute.sdk.buying.journal import open_part_journal, training_journal_place
 from compute.sdk.trainings import (
     Confidentiality,
@@ -62,10 +62,10 @@ def cheat(net, monkeypatch):
     """A worker that wins every draw in which it takes part."""
     with net.working() as started:
 
-        def favour(workers):
+        def favour(_draw, workers):
             return max(workers, key=lambda offer: offer.address == started.key.address)
 
-        monkeypatch.setattr(trials, "draw_by_bond", favour)
+        monkeypatch.setattr(WorkerDraw, "draw_by_bond", favour)
         yield started
 
 
@@ -121,7 +121,9 @@ class Purchase:
     @property
     def jobs(self):
         with open_part_journal(training_journal_place(self.out)) as journal:
-            return [job for id in OrderBook(journal).orders if (job := self.net.read(read_job, id))]
+            return [
+                job for id in journal.read_book().orders if (job := self.net.read(read_job, id))
+            ]
 
     def has_told(self, words):
         return any(words in event.text for event in self.events)
@@ -327,7 +329,7 @@ def test_without_disputes_no_row_is_shown(net, worker, partner, cheat, monkeypat
 
 
 def test_a_withheld_state_is_refunded_without_a_fine(net, cheat, monkeypatch):
-    monkeypatch.setattr(desk, "UNSERVED_S", 0)
+    monkeypatch.setattr(fetching, "UNSERVED_S", 0)
     bond = cheat.record.bond
     with cheat.withholding():
         summary = Purchase(net, "withheld").finish(terms_for(check=0))
@@ -335,7 +337,7 @@ def test_a_withheld_state_is_refunded_without_a_fine(net, cheat, monkeypatch):
 
 
 def test_a_run_gives_the_rows_to_few_workers(net, cheat, monkeypatch):
-    monkeypatch.setattr(trials, "_DRAWS_MAX", 2)
+    monkeypatch.setattr(seats, "DRAWS_MAX", 2)
     purchase = Purchase(net, "few")
     with cheat.returning_rubbish(), pytest.raises(Invalid, match="each further one would read"):
         purchase.run(terms_for())
@@ -343,7 +345,7 @@ def test_a_run_gives_the_rows_to_few_workers(net, cheat, monkeypatch):
 
 
 def test_the_workers_of_an_earlier_run_count_among_these(net, cheat, monkeypatch):
-    monkeypatch.setattr(trials, "_DRAWS_MAX", 2)
+    monkeypatch.setattr(seats, "DRAWS_MAX", 2)
     purchase = Purchase(net, "resumed")
     with cheat.returning_rubbish():
         with killed(SubmitJob, is_sent=True, after=1):

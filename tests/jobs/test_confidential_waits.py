@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from compute.sdk.batches import DisputeOutcome
-from compute.sdk.buying.confidential import desk
 from compute.sdk.buying.confidential.batch import ConfidentialBatch
+from compute.sdk.buying.core import fetching, state
 from compute.sdk.buying.limits import LimitForecast
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.confidential.records import check_of
@@ -42,8 +42,8 @@ def test_outputs_behind_slow_ones_are_demanded_before_the_chain_pays(net, monkey
             await trio.sleep(0.05)
         return await fetch(calls, job, cid)
 
-    monkeypatch.setattr(desk, "UNSERVED_S", 0)
-    monkeypatch.setattr(desk, "HURRY_BLOCKS", 10**6)
+    monkeypatch.setattr(fetching, "UNSERVED_S", 0)
+    monkeypatch.setattr(state, "HURRY_BLOCKS", 10**6)
     patch_buyer(monkeypatch, TransitCalls, "fetch", stall_until_served)
     summary = Purchase(net, "slow.csv").finish(terms_for())
     assert [dispute.outcome for dispute in summary.disputes] == [DisputeOutcome.SERVED] * 3

@@ -118,7 +118,7 @@ def test_a_repeat_stops_at_the_bound_and_a_higher_one_goes_on(net, monkeypatch):
     quoted = quote(net, "b.jsonl", BatchTerms(part_rows=30))
     terms = BatchTerms(part_rows=30, max_cost=quoted.payment + quoted.fees)
     patch_buyer(monkeypatch, Blobs, "find", lose_first)
-    monkeypatch.setattr("compute.sdk.buying.parts.PATIENCE_S", 0)
+    monkeypatch.setattr("compute.sdk.buying.core.fetching.UNSERVED_S", 0)
     for what in ("the next part", "the batch"):
         with pytest.raises(Invalid, match=f"max_cost_exceeded.*{what} needs.*spent so far"):
             buy(net, "b.jsonl", terms)

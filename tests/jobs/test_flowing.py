@@ -33,13 +33,13 @@ def test_the_writer_gets_results_before_the_last_part_is_bought(net, aios, monke
 
 
 def test_an_input_that_vanishes_after_the_quote_loses_nothing(aios, monkeypatch):
-    def note_and_remove(*arguments, **changes):
+    def store_and_remove(*arguments):
         source.unlink(missing_ok=True)
-        note(*arguments, **changes)
+        store(*arguments)
 
-    note, source = PartJournal.note, Path("vanishing.csv")
+    store, source = PartJournal.store, Path("vanishing.csv")
     source.write_bytes(Path("new.csv").read_bytes())
-    monkeypatch.setattr(PartJournal, "note", note_and_remove)
+    monkeypatch.setattr(PartJournal, "store", store_and_remove)
     code, _, told = aios.run(*PREDICT[:3], source.name, *PREDICT[4:], "-o", "kept.csv", "--yes")
     assert (code, "the input has changed" in told) == (0, True)
     aios("verify", "job", "kept.csv", "--input", "new.csv")

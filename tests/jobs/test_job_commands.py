@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from compute.sdk.batches import BatchQuote
+from compute.sdk.buying.core import public
 from compute.sdk.buying.output import BatchOutput
-from compute.sdk.buying.parts import PartOrders
 from compute.sdk.ordered_batches import cancel_ordered_batch, find_batch
 from p2p_aios.cli.job.result import describe_quota
 from p2p_aios.errors import Invalid, Unavailable
@@ -118,18 +118,17 @@ def test_a_quote_says_how_long_the_quota_takes():
 
 
 def test_a_failed_and_then_cancelled_batch_returns_its_finished_rows(aios, monkeypatch):
-    async def order_only_one(orders, key, number, *rest):
-        if number == 0:
-            await order(orders, key, number, *rest)
-        elif orders._journal.parts[0].is_fetched:
+    def order_only_one(buyer, series):
+        if buyer.book.parts[0].is_fetched:
             raise Invalid("funds_insufficient", "the coins are gone")
+        return [upload for upload in choose(buyer, series) if upload.number == 0]
 
     def lack_room(*_):
         raise Unavailable("file_unwritable", "the disk is full")
 
-    line, order = (*predicting("fourth", 25), "--yes"), PartOrders._order
+    line, choose = (*predicting("fourth", 25), "--yes"), public.choose_orders
     with monkeypatch.context() as patch:
-        patch.setattr(PartOrders, "_order", order_only_one)
+        patch.setattr(public, "choose_orders", order_only_one)
         error = json.loads(aios.run("--json", *line)[1])["error"]
         patch.setattr(BatchOutput, "write_finished", lack_room)
         told = refusal(aios, *line)

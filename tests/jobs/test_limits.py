@@ -13,7 +13,8 @@ import trio
 
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.sdk.batches import BatchTerms, open_batch
-from compute.sdk.buying import limits, pacing, parts, trials
+from compute.sdk.buying import limits, pacing
+from compute.sdk.buying.core import fetching, public, state, step, trials
 from compute.sdk.buying.journal import cancel_request, journal_place
 from compute.sdk.buying.outcomes import FULL_QUEUE
 from p2p_aios.errors import Invalid, Unavailable
@@ -111,7 +112,8 @@ def limit(net, monkeypatch):
             values |= {"worker_bytes_per_hour": 0}
             configure(net.layout, "rpc", trusts_loopback=False, limits=values)
 
-    monkeypatch.setattr(parts, "PATIENCE_S", 0)  # A limit that counted as silence would end a run.
+    for module in (step, fetching):  # A limit that counted as silence would end a run.
+        monkeypatch.setattr(module, "PATIENCE_S", 0)
     return restart
 
 
@@ -202,9 +204,9 @@ def test_a_batch_waits_for_a_place_on_the_chain(net, limit, monkeypatch, is_fore
     limit()
     other, buyer = net.act(alice(net), replace(part_order(), payment=AIOS)), Buyer(net)
     with monkeypatch.context() as patch:
-        for module in (jobs, parts) if is_foreseen else (jobs,):
+        for module in (jobs, public) if is_foreseen else (jobs,):
             patch.setattr(module, "JOBS_OPEN_MAX", 1)
-        patch.setattr(parts, "ORDERS_MAX", 1)
+        patch.setattr(public, "ORDERS_MAX", 1)
         buyer.finish(lambda: buyer.waits_for("places") and patch.undo())
     assert (buyer.transactions == 6) is is_foreseen
     net.act(alice(net), CancelJob(other))
@@ -219,7 +221,7 @@ def test_a_batch_waits_for_busy_workers_without_further_fees(net, limit, worker,
                 net.call(net.parts.chain.finalize)
 
     limit()
-    monkeypatch.setattr(parts, "ORDERS_MAX", 1)
+    monkeypatch.setattr(public, "ORDERS_MAX", 1)
     with ExitStack() as pause:
         pause.enter_context(worker.paused())
         for _ in range(worker.record.capacity):
@@ -318,12 +320,12 @@ def test_a_training_waits_for_the_store_and_for_a_place(net, aios, limit, monkey
         real(self, cause)
 
     limit()
-    store, causes, real = net.parts.chain.blobs, [], pacing.Pacing.pause
+    store, causes, real = net.parts.chain.blobs, [], state.Buyer.pause
     pinned = store.put(bytes(1 << 20), until=10**9)
     monkeypatch.setattr(store, "quota_bytes", 4 * store.bytes_needed)
     for module in (trials, trial_orders):
         monkeypatch.setattr(module, "TRAININGS_OPEN_MAX", 0)
-    monkeypatch.setattr(pacing.Pacing, "pause", pause)
+    monkeypatch.setattr(state.Buyer, "pause", pause)
     monkeypatch.setattr("p2p_aios.ledger.compute.trainings.verdicts.AUDITED_ONE_OF", 1)
     guest = replace(aios, variables=aios.variables | {"AIOS_TOKEN": ""})
     with net.working():

@@ -9,7 +9,7 @@ from compute.batch.api import ROW_WORK_PER_S
 from compute.batch.tasks.chat import estimate_gguf_work
 from compute.exact.transformer.architecture import Architecture, Rope
 from compute.sdk.buying import prices
-from compute.sdk.buying.orders import BatchOrders
+from compute.sdk.buying.core import pricing
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.compute import windows
 from p2p_aios.params import PRESETS
@@ -79,8 +79,8 @@ def test_all_parts_get_the_window_of_the_longest_chat(net, aios, monkeypatch, se
         chosen.add(blocks := choose(*arguments))
         return blocks
 
-    chosen, choose = set(), BatchOrders._window
-    monkeypatch.setattr(BatchOrders, "_window", note)
+    chosen, choose = set(), pricing.choose_window
+    monkeypatch.setattr(pricing, "choose_window", note)
     monkeypatch.setattr(windows, "LARGE_PARAMETERS", 0)
     monkeypatch.setattr(prices, "_START_S", 600)
     write_chats(8300, 1)

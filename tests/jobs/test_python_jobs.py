@@ -24,25 +24,25 @@ import os
 from compute.sdk.buying.journal import PartJournal
 from p2p_aios import jobs
 
-def note(journal, number, *results, real=PartJournal.note, **changes):
-    real(journal, number, *results, **changes)
-    if journal.parts[number].is_fetched:
+def store(journal, writes, real=PartJournal.store):
+    real(journal, writes)
+    if journal.fetched_parts:
         os._exit(9)
 
-PartJournal.note = note
+PartJournal.store = store
 jobs.embed([f"crash {{number % 5}}" for number in range(6)], **{BUY})
 """
 INTERRUPT = """
 import asyncio, os, signal, trio
 from unittest.mock import patch
-from compute.sdk.buying.parts import PartOrders
+from compute.sdk.buying.driver import Driver
 
 async def press_stop(*_):
     os.kill(os.getpid(), signal.SIGINT)
     await trio.sleep_forever()
 
 asyncio.get_running_loop()
-with patch.object(PartOrders, "run", press_stop):
+with patch.object(Driver, "run", press_stop):
     jobs.embed(["stopped"], model=MODEL, max_cost=50)
 """
 

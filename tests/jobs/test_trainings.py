@@ -258,8 +258,8 @@ def test_a_late_worker_is_named_and_the_refund_explained(net, node, aios, worker
 
 @pytest.mark.usefixtures("aios")
 def test_a_run_waits_for_a_slow_worker_and_a_lost_node(net, worker, monkeypatch):
-    monkeypatch.setattr("compute.sdk.buying.trials.QUIET_S", 0)
-    monkeypatch.setattr("compute.sdk.buying.trials.PATIENCE_S", 300)
+    monkeypatch.setattr("compute.sdk.buying.core.trials.QUIET_S", 0)
+    monkeypatch.setattr("compute.sdk.buying.core.step.PATIENCE_S", 300)
     crashes, options = [], FitOptions(label="price", seed=4)
 
     def crash_once(event):

@@ -223,7 +223,7 @@ def test_ctrl_c_lets_a_worker_report_its_stop(net, capfd):
 
 @pytest.mark.usefixtures("aios")
 def test_a_training_and_a_json_job_outlast_a_crash_of_the_node(net, node, monkeypatch):
-    monkeypatch.setattr("compute.sdk.buying.trials.PATIENCE_S", WAIT_S_MAX)
+    monkeypatch.setattr("compute.sdk.buying.core.step.PATIENCE_S", WAIT_S_MAX)
     before, jobs, options = node.wallet(), [], FitOptions(label="price")
 
     def crash_once(event):

@@ -14,6 +14,10 @@ from compute.batch.api import RowBlock
 from compute.batch.calculating import make_task
 from compute.contributor.offering import BATCH_CAPACITY
 from compute.formats.transformers.model import TransformersModel
+from compute.sdk.buying.core import pricing
+from compute.sdk.buying.core.messages import Seen, Sign, Signed
+from compute.sdk.buying.core.pricing import write_order
+from compute.sdk.buying.core.step import step
 from compute.sdk.buying.division import divide_rows
 from compute.sdk.buying.journal import PartEntry, open_part_journal
 from compute.sdk.buying.offers import asked_price, explain_engine
@@ -38,7 +42,7 @@ from p2p_aios.types.legacy_batches import spec_of
 from p2p_aios.types.pretrained import AcceptedBases, EmbeddingRule, Pooling
 from p2p_aios.types.transaction import SALT_MAX
 from p2p_aios.units import AIOS, ZERO_HASH, parse_amount
-from tests.ledger.compute.test_batch_parts import BASE, RIGHT, ROWS, SECOND, batch_offer
+from tests.ledger.compute.test_batch_parts import BASE, RIGHT, SECOND, batch_offer
 from tests.ledger.compute.test_jobs import job_of, receipt_for
 from tests.ledger.world import ALICE, PARAMS, WORKERS, World
 
@@ -78,6 +82,11 @@ def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
         yield world, orders, get_offers.answer(world.state, REAL, GetOffers(ENCODER)).workers
 
 
+def begin(orders, parts):
+    orders.journal.begin(ZERO_HASH, parts)
+    orders.buyer.book = orders.journal.read_book()
+
+
 def settle(world, tariff, order):
     """With the fees that client and worker choose. Returns the cost, and the worker's gain."""
     before = [world.balance(key.address) for key in (ALICE, WORKERS[0])]
@@ -100,42 +109,42 @@ def settle(world, tariff, order):
     ("rows", "part_rows", "window"),
     [(1, None, None), (1000, None, None), (1000, 50, 600), (1000, 1, 1200), (1000, None, 1200)],
 )
-async def test_all_fees_are_at_most_a_tenth_of_the_pay(tmp_path, version, rows, part_rows, window):
+def test_all_fees_are_at_most_a_tenth_of_the_pay(tmp_path, version, rows, part_rows, window):
     terms = BatchTerms(None, part_rows, window)
     with planned(tmp_path, version, rows, terms) as (world, orders, offers):
-        order = orders.write_order(0, ROWS, offers)
+        order = write_order(orders.buyer, 0, offers)
     cost, gain = settle(world, orders.tariff, order)
     assert 0 < cost - gain <= order.payment // 10
 
 
 @pytest.mark.parametrize("seed", range(24))
-async def test_the_price_does_not_depend_on_the_number_of_workers(tmp_path, seed):
+def test_the_price_does_not_depend_on_the_number_of_workers(tmp_path, seed):
     """Rows take from microseconds, as those of tables, to a minute, as long chats."""
     chance, costs = Random(seed), set()
     terms = BatchTerms(chance.choice([None, None, AIOS // 10]))
     rows = [b"x" * chance.randint(1, 900) for _ in range(int(10 ** chance.uniform(0, 3)))]
     with planned(tmp_path, 5, 1, terms) as (_, orders, (offer,)):
         base = replace(ENCODER, parameters=10 ** (5 + seed % 6))
-        task = replace(orders._chosen, model=replace(orders._chosen.model, base=base))
+        task = replace(orders.task, model=replace(orders.task.model, base=base))
         vars(task)["value_bytes"] = 4 * 384
         offer = replace(offer, cores=chance.choice([0, 1, 8, 64]))
         with spooled(task, rows) as spool:
             for count in (1, 4, 100, 1000):
                 workers = [replace(offer, address=n.to_bytes(20)) for n in range(count)]
-                orders._journal.begin(ZERO_HASH, parts := divide_rows(spool, workers, terms))
-                prices = price_parts(orders, dict(enumerate(parts)), terms, workers)
+                begin(orders, parts := divide_rows(spool, workers, terms))
+                prices = price_parts(orders.buyer, range(len(parts)), workers)
                 costs.add(sum(map(sum, prices.values())))
     assert len(costs) == 1
 
 
-async def test_a_small_worker_makes_no_batch_dearer_and_can_take_its_parts(tmp_path):
+def test_a_small_worker_makes_no_batch_dearer_and_can_take_its_parts(tmp_path):
     terms, prices = BatchTerms(), []
     with planned(tmp_path, 5, 16_000, terms) as (_, orders, (offer,)):
         small, large = replace(offer, cores=1), replace(offer, cores=64, cover=9 * AIOS)
         for workers in [large], [large, replace(small, cover=AIOS // 10)], [large, small]:
-            orders._journal.begin(ZERO_HASH, parts := divide_rows(orders._spool, workers, terms))
-            prices.append(price_parts(orders, dict(enumerate(parts)), terms, workers))
-        order = orders.write_order(0, ROWS, workers)
+            begin(orders, parts := divide_rows(orders.spool, workers, terms))
+            prices.append(price_parts(orders.buyer, range(len(parts)), workers))
+        order = write_order(orders.buyer, 0, workers)
     assert prices == [prices[0]] * 3
     assert order.payment <= small.cover
     assert order.window_blocks < REAL.window_blocks_max
@@ -150,31 +159,31 @@ async def test_a_small_worker_makes_no_batch_dearer_and_can_take_its_parts(tmp_p
         (BatchTerms(window_blocks=99), AIOS * 155 // 1000),
     ],
 )
-async def test_a_quote_writes_few_orders_and_has_the_price_of_each(tmp_path, terms, cover):
+def test_a_quote_writes_few_orders_and_has_the_price_of_each(tmp_path, terms, cover):
     chance = Random(1)
     parts = [
         PartEntry(0, chance.randint(200, 300), chance.randint(4400, 5200)) for _ in range(16_000)
     ]
     with planned(tmp_path, 5, 1, terms) as (_, orders, (offer,)):
-        orders._journal.begin(ZERO_HASH, parts)
+        begin(orders, parts)
         workers = [replace(offer, cover=cover)]
-        with patch.object(orders, "write_order", wraps=orders.write_order) as writing:
-            prices = price_parts(orders, dict(enumerate(parts)), terms, workers)
+        with patch.object(pricing, "write_order", wraps=write_order) as writing:
+            prices = price_parts(orders.buyer, range(len(parts)), workers)
         assert 10 * writing.call_count < len(prices) == len(parts)
         for number in (*range(300), *range(300, len(parts), 50)):
-            order = orders.write_order(number, ROWS, workers)
-            assert prices[number] == (order.payment, orders.highest_fee(order))
+            order = write_order(orders.buyer, number, workers)
+            assert prices[number] == (order.payment, pricing.highest_fee(orders.buyer, order))
 
 
-async def test_the_default_pay_stays_within_a_thin_bond(tmp_path):
+def test_the_default_pay_stays_within_a_thin_bond(tmp_path):
     with planned(tmp_path, 4, 1000, BatchTerms(), capacity=64) as (world, orders, offers):
-        assert settle(world, orders.tariff, orders.write_order(0, ROWS, offers))[1] > 0
+        assert settle(world, orders.tariff, write_order(orders.buyer, 0, offers))[1] > 0
 
 
 @pytest.mark.parametrize(("price", "is_loss"), [("5", True), ("5.2", False)])
-async def test_the_warning_comes_where_the_worker_loses(tmp_path, price, is_loss):
+def test_the_warning_comes_where_the_worker_loses(tmp_path, price, is_loss):
     with planned(tmp_path, 4, 1, BatchTerms(parse_amount(price))) as (world, orders, offers):
-        order = orders.write_order(0, ROWS, offers)
+        order = write_order(orders.buyer, 0, offers)
     assert (settle(world, orders.tariff, order)[1] < 0) is is_loss
     assert bool(orders.tariff.describe_loss(order.payment)) is is_loss
 
@@ -187,29 +196,29 @@ def test_a_single_job_pays_much_more_than_its_fees():
 
 
 @pytest.mark.parametrize(("version", "avoided"), [(3, (SECOND,)), (4, ())])
-async def test_an_order_avoids_the_silent_where_the_chain_does_not(tmp_path, version, avoided):
+def test_an_order_avoids_the_silent_where_the_chain_does_not(tmp_path, version, avoided):
     with planned(tmp_path, version, 1, BatchTerms()) as (_, orders, (ready,)):
         silent = replace(ready, address=SECOND, condition=WorkerCondition.SILENT)
-        assert part_of(orders.write_order(0, ROWS, [ready, silent])).avoided == avoided
-        assert part_of(orders.write_order(0, ROWS, [silent])).avoided == ()
+        assert part_of(write_order(orders.buyer, 0, [ready, silent])).avoided == avoided
+        assert part_of(write_order(orders.buyer, 0, [silent])).avoided == ()
 
 
 @pytest.mark.parametrize("capacity", [BATCH_CAPACITY, 64])
-async def test_a_dear_stranger_does_not_change_the_default_order(tmp_path, capacity):
+def test_a_dear_stranger_does_not_change_the_default_order(tmp_path, capacity):
     with planned(tmp_path, 5, 1000, BatchTerms(), capacity) as (_, orders, (usual,)):
         dear = replace(usual, address=SECOND, price_min=AIOS, cover=9 * AIOS)
-        assert orders.write_order(0, ROWS, [usual, dear]) == orders.write_order(0, ROWS, [usual])
-        assert orders.affordable([usual, dear]) == [usual]
+        assert write_order(orders.buyer, 0, [usual, dear]) == write_order(orders.buyer, 0, [usual])
+        assert pricing.list_affordable(orders.buyer, [usual, dear]) == [usual]
         with pytest.raises(Invalid, match=r"price_too_low.*would do"):
-            orders.write_order(0, ROWS, [dear])
+            write_order(orders.buyer, 0, [dear])
 
 
-async def test_no_price_is_advised_if_the_parts_differ_too_much(tmp_path):
+def test_no_price_is_advised_if_the_parts_differ_too_much(tmp_path):
     with (
         planned(tmp_path, 5, 101, BatchTerms(AIOS, 100)) as (_, orders, (usual,)),
         pytest.raises(Invalid, match="change --part-rows"),
     ):
-        orders.write_order(1, ROWS, [replace(usual, price_min=AIOS // 10)])
+        write_order(orders.buyer, 1, [replace(usual, price_min=AIOS // 10)])
 
 
 def test_only_an_upgraded_worker_of_another_account_asks_for_its_fee(tmp_path):
@@ -219,15 +228,16 @@ def test_only_an_upgraded_worker_of_another_account_asks_for_its_fee(tmp_path):
     assert [asked_price(worker, 7, account) for worker, account in cases] == [0, 7, 0]
 
 
-async def test_the_next_order_avoids_a_decliner_if_another_worker_is_left(tmp_path):
+def test_the_next_order_avoids_a_decliner_if_another_worker_is_left(tmp_path):
     with planned(tmp_path, 5, 1, BatchTerms()) as (world, orders, (first,)):
-        order = orders.write_order(0, ROWS, [first])
+        order = write_order(orders.buyer, 0, [first])
         world.block(signed := world.transaction(ALICE, order, fee=orders.tariff.fee(order)))
         declined = (JobDecline(first.address, DeclineReason.CANNOT_RUN),)
-        await orders._follow(0, view_job(job_of(world, signed.id), declined))
+        step(orders.buyer, Signed(Sign(order, order.payment, 0), signed.id, signed.raw), 0)
+        step(orders.buyer, Seen(jobs=[view_job(job_of(world, signed.id), declined)]), 0)
         both = [first, replace(first, address=SECOND)]
-        assert part_of(orders.write_order(0, ROWS, both)).avoided == (first.address,)
-        assert orders.write_order(0, ROWS, [first]) == order
+        assert part_of(write_order(orders.buyer, 0, both)).avoided == (first.address,)
+        assert write_order(orders.buyer, 0, [first]) == order
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from compute.sdk.batches import Confidentiality
-from compute.sdk.buying.confidential import draw
+from compute.sdk.buying.core import draw
 from compute.sdk.buying.journal import BatchCost, PartEntry, open_part_journal
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer
@@ -21,10 +21,8 @@ def offer(number, bond=1, **changes):
 
 
 @pytest.fixture
-def lots(monkeypatch):
-    chance = Random(1)
-    monkeypatch.setattr(draw, "SystemRandom", lambda: chance)
-    return draw.WorkerDraw()
+def lots():
+    return draw.WorkerDraw(Random(1).random)
 
 
 @pytest.mark.parametrize(
@@ -44,6 +42,22 @@ def test_unfit_choices_are_refused(choices):
 def test_a_sample_is_rounded_up():
     counts = [Confidentiality(check=it).count_sample(100) for it in (0, 1e-12, 1 / 64, 0.07, 1)]
     assert counts == [0, 1, 2, 7, 100]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_sample_of_a_batch_is_shared_whole_and_evenly(seed):
+    chance = Random(seed)
+    rows = [chance.choice([1, 1, 7, 64, 1000]) for _ in range(chance.randint(1, 200))]
+    sample = Confidentiality(check=chance.choice([None, 0, 0.3, 1])).count_sample(sum(rows))
+    shares = draw.share_sample(rows, sample, bytes([seed]))
+    assert sum(shares) == sample
+    for share, size in zip(shares, rows, strict=True):
+        assert abs(share - sample * size / sum(rows)) < 1
+
+
+def test_each_part_of_one_row_is_as_likely_to_be_checked():
+    drawn = [draw.share_sample([1] * 8, 1, secret.to_bytes(2)).index(1) for secret in range(4000)]
+    assert all(430 < drawn.count(part) < 570 for part in range(8))
 
 
 def test_free_workers_are_drawn_by_bond(lots):

@@ -19,9 +19,6 @@ def test_the_sums_follow_each_change(tmp_path):
             journal.note(chance.randrange(3), results, job=job, paid=step, fees=2 * step)
             parts = dict(enumerate(journal.parts))
             fetched = {number for number in parts if parts[number].is_fetched}
-            unordered = {number for number in parts if not parts[number].job}
-            assert journal.find_unordered() == min(unordered, default=None)
-            assert journal.open_parts == parts.keys() - fetched - unordered
             assert journal.fetched_rows == sum(parts[number].rows for number in fetched)
             paid = sum(part.paid for part in journal.parts)
             assert journal.cost() == BatchCost(paid, 2 * paid, 0)
@@ -40,5 +37,5 @@ def test_a_refused_change_names_file_and_cause_and_loses_nothing(tmp_path):
             resource.setrlimit(resource.RLIMIT_FSIZE, usual)
         assert journal.fetched_parts == 1
     with open_part_journal(tmp_path / "parts") as journal:
-        assert (journal.read("results", 0), journal.find_unordered()) == (b"paid", 1)
+        assert (journal.read("results", 0), journal.parts[1].job) == (b"paid", None)
         journal.note(1, large, job=ZERO_HASH)
