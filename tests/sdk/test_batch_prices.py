@@ -42,7 +42,7 @@ from p2p_aios.types.legacy_batches import spec_of
 from p2p_aios.types.pretrained import AcceptedBases, EmbeddingRule, Pooling
 from p2p_aios.types.transaction import SALT_MAX
 from p2p_aios.units import AIOS, ZERO_HASH, parse_amount
-from tests.ledger.compute.test_batch_parts import BASE, RIGHT, SECOND, batch_offer
+from tests.ledger.compute.test_batch_parts import BASE, RIGHT, ROWS, SECOND, batch_offer
 from tests.ledger.compute.test_jobs import job_of, receipt_for
 from tests.ledger.world import ALICE, PARAMS, WORKERS, World
 

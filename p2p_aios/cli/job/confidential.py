@@ -30,7 +30,9 @@ class ConfidentialFlags:
     ] = None
     check: Annotated[
         str | None,
-        typer.Option(metavar="SHARE", help="Repeat this share here. Default: 1/64; train: 1/8."),
+        typer.Option(
+            metavar="SHARE", help="Share of the job to repeat here. Default: 1/64; train: 1/8."
+        ),
     ] = None
     twice: Annotated[
         bool, typer.Option("--twice", help="Pay a second worker, and compare. train always does.")

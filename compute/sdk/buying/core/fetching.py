@@ -27,14 +27,13 @@ def fetch_more(buyer: Buyer) -> None:
     for order, output in sorted(
         awaited, key=lambda it: buyer.track(it[0].job).failing_s < math.inf
     ):
-        tracked, busy = buyer.track(order.job), [*buyer.fetching.values()]
+        tracked = buyer.track(order.job)
         tracked.awaited_s = min(tracked.awaited_s, buyer.now_s)
         # Behind slow fetches, an output may never get the turn to fail before the chain pays.
         if buyer.now_s >= tracked.awaited_s + UNSERVED_S and buyer.is_urgent(order.job, 1 / 2):
             tracked.is_withheld = True
-        has_turn = len(busy) < FETCHES_MAX and busy.count(order.worker) < WORKER_FETCHES_MAX
         is_ready = buyer.now_s >= tracked.refetch_s and order.job not in buyer.fetching
-        if has_turn and is_ready and buyer.stage_of(order.job) is not CheckStage.DEMANDED:
+        if is_ready and _has_turn(buyer, order):
             buyer.fetching[order.job] = order.worker
             buyer.effects.append(Fetch(order, output))
 
@@ -59,7 +58,8 @@ def note_fetched(buyer: Buyer, fetched: Fetched) -> None:
     elif is_wanted:
         book.strike(order.number, [order.worker])
         results.update(buyer, order.number)
-    fetch_more(buyer)
+    if buyer.terms.confidential:
+        fetch_more(buyer)
 
 
 def note_unfetched(buyer: Buyer, job: Hash, fault: Unavailable) -> None:
@@ -79,7 +79,17 @@ def note_unfetched(buyer: Buyer, job: Hash, fault: Unavailable) -> None:
             _note_unserved(buyer, order, fault, is_deleted=is_deleted)
         elif buyer.now_s >= tracked.failing_s + PATIENCE_S:
             buyer.finish(fault)
-    fetch_more(buyer)
+    if buyer.terms.confidential:
+        fetch_more(buyer)
+
+
+def _has_turn(buyer: Buyer, order: Order) -> bool:
+    """Public outputs come one after the other from our own node, so they need no places."""
+    if not buyer.terms.confidential:
+        return True
+    busy = [*buyer.fetching.values()]
+    has_place = len(busy) < FETCHES_MAX and busy.count(order.worker) < WORKER_FETCHES_MAX
+    return has_place and buyer.stage_of(order.job) is not CheckStage.DEMANDED
 
 
 def _list_awaited(buyer: Buyer) -> list[tuple[Order, Cid]]:
@@ -94,9 +104,11 @@ def _list_awaited(buyer: Buyer) -> list[tuple[Order, Cid]]:
 
 
 def _skip(buyer: Buyer, order: Order, fault: Unavailable) -> None:
-    """A run that does not buy asks once. It ends with the fault, after all other outputs."""
+    """A run that does not buy asks once. If a worker's node fails, it first gets all other outputs."""
     buyer.track(order.job).refetch_s = math.inf
-    if buyer.terms.confidential or not fault.has(Trait.UNSERVED):
+    if not buyer.terms.confidential and not fault.has(Trait.UNSERVED):
+        buyer.finish(fault)
+    elif buyer.terms.confidential:
         buyer.skipped = fault
         for other in buyer.book.active.values():
             if other.worker == order.worker:

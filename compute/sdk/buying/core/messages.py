@@ -236,6 +236,8 @@ class Deferred:
 
 @dataclass(frozen=True, slots=True)
 class Restored:
+    """The node has the inputs of this order again."""
+
     job: Hash
 
 
@@ -250,6 +252,8 @@ class Signed:
 
 @dataclass(frozen=True, slots=True)
 class Sent:
+    """A node has taken a new transaction."""
+
     id: Hash
 
 
@@ -264,6 +268,8 @@ class Refused:
 
 @dataclass(frozen=True, slots=True)
 class Fetched:
+    """An output has come, and has the hash that its worker has signed."""
+
     job: Hash
     output: Cid
     blob: bytes
@@ -273,6 +279,8 @@ class Fetched:
 
 @dataclass(frozen=True, slots=True)
 class Checked:
+    """What a check has found."""
+
     check: Check
     wrong: Mapping[Hash, int]
     """A false row of each copy that has one. The results of the journal are `ZERO_HASH`."""
@@ -286,6 +294,8 @@ class Checked:
 
 @dataclass(frozen=True, slots=True)
 class AccusationReady:
+    """The node has the evidence for this accusation."""
+
     action: DisputePart
 
 
@@ -298,6 +308,8 @@ class OutputRefused:
 
 @dataclass(frozen=True, slots=True)
 class EvidenceShown:
+    """The node has the evidence against this order again."""
+
     job: Hash
 
 
@@ -312,6 +324,8 @@ class Passed:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
+    """An effect has brought no answer. It may have taken place all the same."""
+
     effect: Effect
     fault: AiosError
 

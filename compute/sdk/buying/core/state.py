@@ -138,18 +138,22 @@ class BoughtTrial:
 
     @property
     def paid_parts(self) -> int:
+        """The number of its parts that the chain has paid."""
         return self.training.part if self.training else 0
 
     @property
     def is_open(self) -> bool:
+        """Whether the chain is working on it."""
         return self.training is not None and self.training.status.is_open
 
     @property
     def has_passed(self) -> bool:
+        """Whether its last part has passed."""
         return self.training is not None and self.training.status is TrainingStatus.PASSED
 
     @property
     def is_over(self) -> bool:
+        """Whether this run has nothing more to do for it."""
         return not (self.order or self.is_open) and len(self.passed) == self.paid_parts
 
     @property
@@ -229,6 +233,7 @@ class Buyer:
 
     @property
     def block_s(self) -> float:
+        """The interval between two blocks."""
         return self.tariff.params.block_interval_ms / 1000
 
     @property
@@ -243,6 +248,7 @@ class Buyer:
 
     @property
     def has_all_results(self) -> bool:
+        """Whether no part and no trial has to be ordered or fetched any more."""
         if self.trials:
             return all(trial.is_over for trial in self.trials)
         if self.course:
