@@ -104,7 +104,7 @@ def _list_awaited(buyer: Buyer) -> list[tuple[Order, Cid]]:
 
 
 def _skip(buyer: Buyer, order: Order, fault: Unavailable) -> None:
-    """A run that does not buy asks once. If a worker's node fails, it first gets all other outputs."""
+    """A run that does not buy asks once. If a worker fails, it still gets the other outputs."""
     buyer.track(order.job).refetch_s = math.inf
     if not buyer.terms.confidential and not fault.has(Trait.UNSERVED):
         buyer.finish(fault)
