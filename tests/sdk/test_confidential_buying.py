@@ -6,8 +6,12 @@ from random import Random
 
 import pytest
 
-from compute.sdk.batches import Confidentiality
-from compute.sdk.buying.core import draw
+from compute.sdk.batches import BatchTerms, Confidentiality
+from compute.sdk.buying.core import draw, pricing, results, seats
+from compute.sdk.buying.core.book import OrderBook
+from compute.sdk.buying.core.course import Course
+from compute.sdk.buying.core.records import Order, PartStart
+from compute.sdk.buying.core.state import Buyer, Goal, Seating
 from compute.sdk.buying.journal import BatchCost, PartEntry, open_part_journal
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer
@@ -77,6 +81,31 @@ def test_no_part_waits_for_ever_for_a_worker_of_other_buyers(lots):
     workers = [offer(0), offer(1), offer(2, 10**9, held=1)]
     assert not any(lots.draw_blindly(0, workers, 2, now_s) for now_s in (0, 0, 1))
     assert set(lots.draw_blindly(0, workers, 2, draw.REDRAWING_S)) == set(workers[:2])
+
+
+def test_the_first_worker_that_lets_a_trial_wait_loses_its_seat(lots, monkeypatch):
+    def let_wait(number, prompt, busy):
+        """One copy has come, and its time runs out. Returns the workers of the next part."""
+        orders = [
+            Order(bytes([number]) * 32, number, prompt.address, 1, 0, b"", output=b"cid"),
+            Order(bytes([number + 9]) * 32, number, busy.address, 1, 0, b""),
+        ]
+        buyer.book = OrderBook([PartEntry(0, 1, 1)] * 3, orders, {}, 0, is_confidential=True)
+        buyer.check = None
+        results.check_more(buyer)
+        assert buyer.check.sample_rows == 1
+        present = pricing.list_present(buyer, workers)
+        return set(seats.draw_seats(buyer, course, number + 1, present, may_queue=True))
+
+    monkeypatch.setattr(Buyer, "is_urgent", lambda *_: True)
+    first, second, third = workers = [offer(number) for number in range(3)]
+    course = Course(b"id", [PartStart(part, 0, part, part or None) for part in range(3)], {}, 1)
+    seating = Seating(9, workers=[first.address, second.address], draws=2)
+    terms = BatchTerms(confidential=Confidentiality(check=0, twice=True))
+    buyer = Buyer(None, terms, None, None, lots, Goal.BUY, course=course, seatings=[seating])
+    assert let_wait(0, first, second) == {first, third}
+    buyer.missed_s.clear()
+    assert let_wait(1, first, third) == {first, third}
 
 
 def test_joined_changes_are_stored_all_or_not_at_all(tmp_path):
