@@ -312,10 +312,11 @@ def test_lost_rows_are_uploaded_in_the_layout_of_their_order(net, buyer, in_colu
 def test_a_training_waits_for_the_store_and_for_a_place(net, aios, limit, monkeypatch):
     def pause(self, cause):
         causes.append(cause)
-        store.remove(pinned)
         if cause == FULL_QUEUE:  # The buyer foresees it once, and then the node refuses.
             module = trials if causes.count(cause) == 1 else trial_orders
             monkeypatch.setattr(module, "TRAININGS_OPEN_MAX", 256)
+        else:
+            store.remove(pinned)
             store.quota_bytes = 1 << 30  # The audit needs room for the largest state.
         real(self, cause)
 

@@ -9,7 +9,7 @@ import pandas as pd
 import pytest
 from nbclient import NotebookClient
 
-from compute.sdk.buying import prices
+from compute.sdk.buying.core import ordering
 from p2p_aios import jobs
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import PYTHON
@@ -86,12 +86,12 @@ def test_after_a_crash_the_rows_may_come_in_another_order(net):
 
 
 def test_a_failure_and_a_cancellation_give_the_finished_rows(net, monkeypatch, capsys):
-    def allow_one_part(_bound, spent, *rest, real=prices.require_within):
+    def allow_one_part(_bound, spent, *rest, real=ordering.require_within):
         real(spent or None, spent, *rest)
 
     frame, before = texts("failed"), account(net)
     with monkeypatch.context() as patch:
-        patch.setattr(prices, "require_within", allow_one_part)
+        patch.setattr(ordering, "require_within", allow_one_part)
         with interrupted(lambda part: part.is_fetched), pytest.raises(KeyboardInterrupt):
             jobs.embed(frame, **BUY)
     assert "Repeat the call" in capsys.readouterr().err

@@ -1,5 +1,6 @@
 """The journal of a batch keeps its sums, also through a change that the disk refuses."""
 
+import os
 import resource
 from random import Random
 
@@ -22,6 +23,23 @@ def test_the_sums_follow_each_change(tmp_path):
             assert journal.fetched_rows == sum(parts[number].rows for number in fetched)
             paid = sum(part.paid for part in journal.parts)
             assert journal.cost() == BatchCost(paid, 2 * paid, 0)
+
+
+def test_a_closed_journal_is_free_although_a_new_process_has_its_file(tmp_path):
+    reading, writing = os.pipe()
+    with open_part_journal(tmp_path / "parts") as journal:
+        journal.begin(ZERO_HASH, [PartEntry(0, 1, 1, ZERO_HASH)])
+        if (child := os.fork()) == 0:
+            os.read(reading, 1)
+            os._exit(0)
+    try:
+        with open_part_journal(tmp_path / "parts") as journal:
+            assert journal.has_orders
+    finally:
+        os.write(writing, b"!")
+        os.waitpid(child, 0)
+        os.close(reading)
+        os.close(writing)
 
 
 def test_a_refused_change_names_file_and_cause_and_loses_nothing(tmp_path):

@@ -8,6 +8,7 @@ beside the entries. `core.records` has them all.
 """
 
 import errno
+import fcntl
 import os
 import sqlite3
 from array import array
@@ -58,7 +59,7 @@ class PartJournal:
 
     def __init__(self, path: Path, database: sqlite3.Connection) -> None:
         self.path, self._database = path, database
-        self._is_changing = False
+        self._is_changing, self._changed_bytes = False, 0
         self._load()
 
     @property
@@ -285,11 +286,12 @@ class PartJournal:
     @contextmanager
     def _changing(self, size: int = 0) -> Iterator[None]:
         is_inner, self._is_changing = self._is_changing, True
+        self._changed_bytes = size + (self._changed_bytes if is_inner else 0)
         try:
             with nullcontext() if is_inner else self._database:
                 yield
         except sqlite3.OperationalError as error:
-            raise _unwritable(self.path, error, size) from None
+            raise _unwritable(self.path, error, self._changed_bytes) from None
         finally:
             self._is_changing = is_inner
 
@@ -346,6 +348,9 @@ def open_part_journal(path: Path) -> Iterator[PartJournal]:
             raise _unwritable(path, error) from None
         except sqlite3.DatabaseError:
             raise _damaged(path) from None
+        finally:
+            # Closing is not enough: a child that another thread is starting shares the lock.
+            fcntl.flock(lock, fcntl.LOCK_UN)
 
 
 def _prepare(path: Path, database: sqlite3.Connection) -> None:
