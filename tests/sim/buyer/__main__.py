@@ -50,7 +50,7 @@ def run_share(seeds: range) -> tuple[list[str], Counter[str]]:
             conditions = draw_conditions(seed)
             try:
                 ends.update(end or "success" for end in run_world(conditions).ends)
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001 - each failure is listed
                 what = f"{type(error).__name__}: {error}"
                 failures.append(f"--seed {seed} ({conditions.kind.name.lower()}) {what}")
     return failures, ends

@@ -60,9 +60,9 @@ class Run:
         effects = core.step(self.buyer, event, self.network.now_s)
         if effects and isinstance(effects[0], m.Store):
             self._may_crash()
-            self.network.note("  <", effects[0])
-            self.effects.job.journal.store(effects.pop(0).writes)
-            self.invariants.after_store(self.buyer)
+            self.network.note("  <", store := effects.pop(0))
+            self.effects.job.journal.store(store.writes)
+            self.invariants.after_store(self.buyer, store.writes)
         if entry:
             self.invariants.note_check(event, {entry.job} if entry.is_fetched else set())
         for effect in effects:
@@ -79,14 +79,14 @@ class Run:
         if isinstance(effect, m.Submit):
             self.invariants.before_submit(self.effects.signed[effect.signed])
         answer, delay_s = self._answer(effect), ANSWER_S
-        if self.network.happens(self.faults.late_reply):
+        if self.network.hinders(self.faults.late_reply):
             delay_s = self._draw_delay_s()
         is_aside = isinstance(effect, m.Fetch | m.Check) and self.buyer.terms.confidential
         if not is_aside:
             self._wait(delay_s)
         if answer is None:
             return
-        if self.network.happens(self.faults.repeated_reply):
+        if self.network.hinders(self.faults.repeated_reply):
             first_s = delay_s if is_aside else 0
             self._put(self._repeated, answer, first_s + self._draw_delay_s())
         if is_aside:
@@ -98,7 +98,7 @@ class Run:
         """A check needs no node, so its answer is never lost."""
         network, is_remote = self.network, not isinstance(effect, m.Check)
         silence = m.Failed(effect, Unavailable("node_unreachable", "the node does not answer"))
-        is_lost = is_remote and network.happens(self.faults.lost_reply)
+        is_lost = is_remote and network.hinders(self.faults.lost_reply)
         if (is_remote and self.effects.node.is_down) or (is_lost and network.random.random() < 0.5):
             self.effects.skip(effect)
             return silence
@@ -109,7 +109,7 @@ class Run:
         return silence if is_lost else answer
 
     def _may_crash(self) -> None:
-        if self.network.happens(self.faults.crash):
+        if self.network.hinders(self.faults.crash):
             raise Crashed
 
     def _draw_delay_s(self) -> float:

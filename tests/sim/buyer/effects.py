@@ -46,7 +46,7 @@ class Effects:
                 return self._look(effect)
             case m.ReadMarket():
                 return self._read_market()
-            case m.Upload() | m.Restore() if self.network.happens(self.network.faults.limit):
+            case m.Upload() | m.Restore() if self.network.hinders(self.network.faults.limit):
                 return m.Deferred("the quota is used", self.network.random.choice((None, 40.0)))
             case m.Upload():
                 return self._upload(effect)
@@ -165,7 +165,7 @@ class Effects:
         """The refusal of a repeated transaction decides nothing: another node may have it."""
         is_new = transaction.id not in self._sent
         self._sent.add(transaction.id)
-        if self.network.happens(self.network.faults.limit):
+        if self.network.hinders(self.network.faults.limit):
             raise Unavailable("mempool_full", "the node has no room")
         try:
             self.node.submit(transaction)

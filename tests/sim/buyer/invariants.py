@@ -10,8 +10,11 @@ Each check states its true exceptions.
 """
 
 from collections import defaultdict
+from collections.abc import Sequence
+from itertools import pairwise
 
 from compute.sdk.buying.core.messages import Checked
+from compute.sdk.buying.core.records import PutOutput, Write
 from compute.sdk.buying.core.state import Buyer
 from compute.sdk.buying.prices import count_spent
 from p2p_aios.codec.cid import cid_of
@@ -27,17 +30,18 @@ from p2p_aios.types.event import Event
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import ZERO_HASH, Address, Hash
 from tests.sim.buyer import toy
-from tests.sim.buyer.chain import BUYER, CHECK_BLOCKS, FUNDS
+from tests.sim.buyer.chain import BUYER, CHECK_BLOCKS, FUNDS, LIFETIME_BLOCKS
 from tests.sim.buyer.conditions import Kind
 from tests.sim.buyer.job import Job
 from tests.sim.buyer.network import Delivery, Network
-from tests.sim.buyer.node import Node
 from tests.sim.buyer.trace import describe
 
 ENDING_BLOCKS = 300
 """After the last fault, the job has so long to end."""
-EXCUSING_BLOCKS = CHECK_BLOCKS // 4
-"""A buyer that is away, or without its node, for so much of the time to check may miss that."""
+QUIET_BLOCKS = 2 * LIFETIME_BLOCKS
+"""No buyer can keep a deadline while it is away, crashes or has no node. It must keep it if it gets
+so many blocks in a row without that: in the second half of its time, or after it has caught a lie.
+A transaction from before may take half of them to expire."""
 
 
 class Violation(AssertionError):
@@ -47,22 +51,20 @@ class Violation(AssertionError):
 
 
 class Invariants:
-    def __init__(self, network: Network, node: Node, job: Job) -> None:
-        self.network, self.node, self.job = network, node, job
-        self.is_away = False
-        """Whether the user has left the job alone for long."""
-        self._hindered: list[int] = []
-        """The heights at which the user was away, or the node down."""
-        self._delivered: dict[Hash, tuple[int, Delivery]] = {}
-        """The last delivery of each job, with its height."""
+    def __init__(self, network: Network, job: Job) -> None:
+        self.network, self.job = network, job
+        self._delivered: dict[Hash, Delivery] = {}
+        """The last delivery of each job."""
+        self._fetched: set[Hash] = set()
         self._paid: defaultdict[int, list[Delivery]] = defaultdict(list)
         self._lost: set[Hash] = set()
-        """The jobs that the chain has paid unchecked. Nodes then delete their outputs."""
+        """The jobs that the chain has paid before the buyer had their outputs, which nodes delete."""
         self._paying: set[Hash] = set()
         self._refuted: set[Hash] = set()
         """The jobs whose results the buyer has found wrong."""
-        self._accusable: set[Hash] = set()
-        """Those of them that were open then, and that it had not begun to pay."""
+        self._accusable: dict[Hash, int] = {}
+        """When it has, for those that were open then, and that it had not begun to pay."""
+        self._struck: set[Address] = set()
         self._accused: set[Address] = set()
         network.listeners.append(self._follow)
 
@@ -70,7 +72,8 @@ class Invariants:
     def spent(self) -> int:
         return FUNDS - account_of(self.network.chain.state, BUYER.address).balance
 
-    def after_store(self, buyer: Buyer) -> None:
+    def after_store(self, buyer: Buyer, writes: Sequence[Write]) -> None:
+        self._fetched.update(write.job for write in writes if isinstance(write, PutOutput))
         stored = count_spent(self.job.journal.cost())
         if not buyer.trials and buyer.book.spent != stored:
             raise Violation("cost", "the core counts", buyer.book.spent, "but has stored", stored)
@@ -87,7 +90,7 @@ class Invariants:
         for job in wrong:
             self._refuted.add(job)
             if check_of(state, job) is not None and job not in self._paying:
-                self._accusable.add(job)
+                self._accusable.setdefault(job, self.network.height)
         self._require_no_refuted_row(number)
 
     def before_submit(self, transaction: CheckedTransaction) -> None:
@@ -98,13 +101,13 @@ class Invariants:
             return
         if not self.network.conditions.may_dispute:
             raise Violation("accusation", "--no-dispute forbids to accuse", action.job)
-        _, delivery = self._delivered[action.job]
+        delivery = self._delivered[action.job]
         if not delivery.is_wrong_at(action.accusation.row):
             raise Violation("accusation", delivery.worker, "is accused of a right row", action.job)
 
     def require_progress(self) -> None:
         network = self.network
-        calm_height = max([network.conditions.calm_height, *self._hindered[-1:]])
+        calm_height = max([network.conditions.calm_height, *network.hindered])
         if network.height > calm_height + ENDING_BLOCKS:
             raise Violation("ending", "the job has not ended, long after the last fault")
 
@@ -114,7 +117,7 @@ class Invariants:
             self._require_no_refuted_row(number)
 
     def at_end(self, *, is_complete: bool) -> None:
-        """is_complete: the job has succeeded. Else it is cancelled, and all its orders have ended."""
+        """is_complete: the job has succeeded. Else it is cancelled, and its orders have ended."""
         job = self.job
         if job.report_cost() != self.spent or job.journal.cost().locked:
             raise Violation("cost", job.journal.cost(), "is reported, but it was", self.spent)
@@ -129,48 +132,54 @@ class Invariants:
 
     def _follow(self, _block: BuiltBlock, events: list[Event]) -> None:
         network = self.network
-        if self.is_away or self.node.is_down:
-            self._hindered.append(network.height)
         for event in events:
             if isinstance(event, JobDelivered):
-                self._delivered[event.job] = network.height, network.deliveries[event.output]
+                self._delivered[event.job] = network.deliveries[event.output]
             elif isinstance(event, PartDisputed) and event.stage is CheckStage.ACCUSED:
                 self._accused.add(event.worker)
             elif isinstance(event, WorkerStruck):
-                self._accused.add(event.worker)
+                self._struck.add(event.worker)
             elif isinstance(event, JobSettled):
-                self._note_payment(*self._delivered[event.job])
+                self._note_payment(self._delivered[event.job])
         spent, bound = self.spent, self.job.max_cost
         if bound is not None and spent > bound:
             raise Violation("bound", spent, "is spent, but the bound is", bound)
         if spent > self.job.report_cost():
             raise Violation("cost", spent, "is spent, but the journal has", self.job.journal.cost())
 
-    def _note_payment(self, delivered_height: int, delivery: Delivery) -> None:
-        job, number = delivery.job, delivery.number
-        is_unchecked = self.network.chain.state.require(JOBS, job).code == NOT_CHECKED
-        is_excused = sum(height > delivered_height for height in self._hindered) >= EXCUSING_BLOCKS
-        is_let_go = job in self._accusable and delivery.worker not in self._accused
-        if is_let_go and self.network.conditions.may_dispute and not is_excused:
+    def _note_payment(self, delivery: Delivery) -> None:
+        job, number, height = delivery.job, delivery.number, self.network.height
+        caught_height = self._accusable.get(job)
+        if delivery.worker in self._accused or not self.network.conditions.may_dispute:
+            caught_height = None
+        if self.network.chain.state.require(JOBS, job).code == NOT_CHECKED:
+            if self._had_quiet(min(caught_height or height, height - CHECK_BLOCKS // 2)):
+                raise Violation("accusation", "the time to dispute", job, "has passed unused")
+            if job not in self._fetched:
+                self._lost.add(job)
+        elif caught_height is not None:
             raise Violation("accusation", delivery.worker, "was caught, but is paid for", job)
-        if is_unchecked and not is_excused:
-            raise Violation("accusation", "the time to dispute", job, "has passed unused")
-        if is_unchecked:
-            self._lost.add(job)
         self._paid[number].append(delivery)
         if len(usable := self._list_usable(number)) > self.network.conditions.copies:
             raise Violation("paid twice", "part", number, [it.job for it in usable])
 
+    def _had_quiet(self, since: int) -> bool:
+        """Tell whether the buyer has had `QUIET_BLOCKS` in a row since this height."""
+        now = self.network.height
+        marks = sorted({since, now, *(it for it in self.network.hindered if since < it < now)})
+        return any(later - earlier > QUIET_BLOCKS for earlier, later in pairwise(marks))
+
     def _list_usable(self, number: int) -> list[Delivery]:
         """List the paid outputs of a part that the buyer had no reason to replace.
 
-        The reasons are that an output is lost or wrong, or that its worker has lied anywhere.
+        The reasons are that an output is lost or wrong, or that its worker was caught lying.
         """
-        liars = {it.worker for it in self.network.deliveries.values() if not it.is_right}
+        liars = self._list_caught() | self._struck
         return [
             it
             for it in self._paid[number]
-            if it.reaches_buyer and it.job not in self._lost and it.worker not in liars
+            if it.is_right and it.worker not in liars
+            if it.reaches_buyer and it.job not in self._lost
         ]
 
     def _require_no_refuted_row(self, number: int) -> None:
@@ -188,7 +197,7 @@ class Invariants:
         raise Violation("rows", "part", number, "has results that were found wrong:", stored)
 
     def _list_caught(self) -> set[Address]:
-        caught = {self._delivered[job][1].worker for job in self._refuted}
+        caught = {self._delivered[job].worker for job in self._refuted}
         return caught.union(*(part.struck for part in self.job.journal.parts))
 
     def _require_last_states(self) -> None:

@@ -48,6 +48,8 @@ class Network:
         self.random = Random(conditions.seed)
         self.chain = Chain()
         self.now_s = 0.0
+        self.hindered: set[int] = set()
+        """The heights at which the buyer was away, or has met a fault of its own or its node."""
         self.deliveries: dict[Cid, Delivery] = {}
         self.states: dict[Cid, bytes] = {}
         """All states of trainings that anybody has calculated."""
@@ -67,6 +69,12 @@ class Network:
     def happens(self, chance: float) -> bool:
         """Throw the dice for a fault."""
         return chance > 0 and not self.is_calm and self.random.random() < chance
+
+    def hinders(self, chance: float) -> bool:
+        """Throw the dice for a fault that costs the buyer time."""
+        if is_hindered := self.happens(chance):
+            self.hindered.add(self.height)
+        return is_hindered
 
     def note(self, *things: object) -> None:
         """Add a line to the trace. The things become text only if there is one."""

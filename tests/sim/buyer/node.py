@@ -45,7 +45,7 @@ class Node:
     def draw_height(self) -> int:
         """Choose the height of an answer."""
         network = self.network
-        if network.happens(network.faults.old_height):
+        if network.hinders(network.faults.old_height):
             return max(1, network.height - network.random.randint(1, LAG_BLOCKS_MAX))
         return network.height
 
@@ -69,9 +69,9 @@ class Node:
                 raise Invalid("nonce_taken", "another transaction has this nonce", Trait.OUTRUN)
         chain = network.chain
         check_admission(RULEBOOK, chain.stored[-1], PARAMS, chain.height, transaction)
-        if network.happens(network.faults.lost_transaction):
+        if network.hinders(network.faults.lost_transaction):
             network.note("fault: the node loses the transaction")
-        elif network.happens(network.faults.late_transaction):
+        elif network.hinders(network.faults.late_transaction):
             height = network.height + random.randint(2, LIFETIME_BLOCKS + 1)
             self.waiting.append(Waiting(transaction, height, random.random() < 0.5))
             network.note("fault: the transaction is late, until block", height)
@@ -95,11 +95,13 @@ class Node:
                 for it in self.waiting
                 if it.transaction.body.nonce >= nonce and it.transaction.body.expires > height
             ]
-        if network.happens(network.faults.restart):
+        if network.hinders(network.faults.restart):
             network.note("fault: the node restarts, and loses its transactions and blobs")
             self.waiting = [it for it in self.waiting if it.is_elsewhere]
             self.inputs.clear()
             self.evidence.clear()
-        if network.happens(network.faults.outage):
+        if network.hinders(network.faults.outage):
             self._down_until = height + network.random.randint(1, 8)
             network.note("fault: the node is down until block", self._down_until)
+        if self.is_down:
+            network.hindered.add(height)

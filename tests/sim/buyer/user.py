@@ -143,8 +143,8 @@ class User:
         network = self.network
         if network.happens(self.conditions.absence):
             network.note("user: goes away")
-            self.invariants.is_away = True
-            network.wait_blocks(network.random.uniform(0.3, 1.3) * CHECK_BLOCKS)
-            self.invariants.is_away = False
+            blocks = network.random.randint(CHECK_BLOCKS // 3, CHECK_BLOCKS + 10)
+            network.hindered.update(range(network.height, network.height + blocks + 1))
+            network.wait_blocks(blocks)
         network.wait_blocks(network.random.random())
         self.invariants.require_progress()

@@ -20,7 +20,7 @@ def run_world(conditions: Conditions, trace: Callable[[str], None] | None = None
     node, job = Node(network), Job(network)
     Workers(network, node)
     Validator(network, node)
-    user = User(Effects(network, node, job), Invariants(network, node, job))
+    user = User(Effects(network, node, job), Invariants(network, job))
     try:
         with closing(job.database):
             network.wait_blocks(1)  # The workers register.
