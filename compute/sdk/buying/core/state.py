@@ -198,6 +198,8 @@ class Buyer:
     told_s: dict[str, float] = field(default_factory=dict)
 
     tracked: dict[Hash, Tracked] = field(default_factory=dict)
+    signed: set[Hash] = field(default_factory=set)
+    """The transactions of this run. The book forgets a decided one, which must not count again."""
     sent_s: dict[Hash, float] = field(default_factory=dict)
     """When each undecided transaction was last sent."""
     fetching: dict[Hash, Address] = field(default_factory=dict)

@@ -21,9 +21,10 @@ _WORKER_CHANGED = ("worker_unfit",)
 
 def admit(buyer: Buyer, signed: Signed) -> None:
     """Store and submit a transaction that was just signed, or else drop it."""
-    book, action = buyer.book, signed.sign.action
-    if signed.id in book.orders or signed.id in book.pending:
+    action = signed.sign.action
+    if signed.id in buyer.signed:
         return
+    buyer.signed.add(signed.id)
     try:
         if isinstance(action, SubmitJob):
             is_admitted = _admit_order(buyer, signed, action)
