@@ -1,6 +1,7 @@
 """Runs many worlds of the buyer, or shows one of them step by step."""
 
 import argparse
+import gc
 import multiprocessing
 import sys
 import time
@@ -11,6 +12,7 @@ from tests.sim.buyer.conditions import draw_conditions
 from tests.sim.buyer.world import run_world
 
 WORLDS_TOGETHER = 200
+WORLDS_TOLD = 5000
 
 
 def main() -> int:
@@ -31,12 +33,15 @@ def main() -> int:
 def run_worlds(seeds: range, jobs: int) -> int:
     started_s, failed, ends = time.monotonic(), 0, Counter[str]()
     shares = [seeds[at : at + WORLDS_TOGETHER] for at in range(0, len(seeds), WORLDS_TOGETHER)]
+    gc.freeze()  # Else each collection looks at all the modules again.
     with multiprocessing.Pool(jobs) as pool:
-        for failures, share_ends in pool.imap(run_share, shares):
+        for share, (failures, share_ends) in zip(shares, pool.imap(run_share, shares), strict=True):
             for failure in failures:
                 print(failure, flush=True)
             failed += len(failures)
             ends += share_ends
+            if share.stop % WORLDS_TOLD == 0:
+                print(f"all seeds below {share.stop:,} are done", flush=True)
     print("runs have ended with", ", ".join(f"{end}: {n:,}" for end, n in ends.most_common()))
     print(f"{len(seeds):,} worlds in {time.monotonic() - started_s:,.0f} s; {failed:,} failed")
     return 1 if failed else 0

@@ -47,7 +47,7 @@ class Bound(Enum):
 
 @dataclass(frozen=True)
 class Faults:
-    """The chance of each fault. The first five are for one effect, the others for one block."""
+    """The chance of each fault, at each occasion for it: an effect, a block or an audit."""
 
     crash: float = 0
     lost_reply: float = 0
@@ -62,7 +62,7 @@ class Faults:
     outage: float = 0
     """The node does not answer for some blocks."""
     undecided_audit: float = 0
-    """The validator cannot repeat a public part, which is then paid without a verdict."""
+    """The validator cannot do an audit or a dispute, which then ends without a verdict."""
 
 
 @dataclass(frozen=True)
@@ -83,6 +83,8 @@ class Conditions:
     """From this block on there are no faults, and all workers are honest."""
     bound: Bound = Bound.NONE
     cancel_height: int | None = None
+    cancels_by_id: bool = False
+    """Whether the user first cancels only one order, by its id. The run sees that on the chain."""
     resumes: bool = True
     """Whether the user wants the job after all, when it is cancelled."""
     absence: float = 0
@@ -107,7 +109,8 @@ def draw_conditions(seed: int) -> Conditions:
     if kind.is_training:
         rows = [random.randint(1, 3) for _ in range(random.choice((1, 1, 2)))]
     else:
-        rows = [random.randint(1, 4) for _ in range(random.choice((1, 1, 2, 2, 3, 4, 7)))]
+        (parts,) = random.choices((1, 2, 3, 4, 7, 24), (30, 30, 15, 15, 9, 1))
+        rows = [random.randint(1, 4) for _ in range(parts)]
     honest = (2 if twice or kind.is_training else 1) + (random.random() < 0.3)
     others = random.choices([*Character], (1, 4, 2, 2, 1, 1, 1, 1, 1), k=random.randint(0, 3))
     return Conditions(
@@ -124,6 +127,7 @@ def draw_conditions(seed: int) -> Conditions:
         calm_height=random.choice((12, 25, 25, 60)),
         bound=random.choices([*Bound], (5, 4, 1))[0],
         cancel_height=random.randint(2, 14) if random.random() < 0.25 else None,
+        cancels_by_id=random.random() < 0.3,
         resumes=random.random() < 0.5,
         absence=random.choice((0, 0, 0.2)),
     )

@@ -8,7 +8,9 @@ from compute.sdk.buying.outcomes import goes_on, is_open
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.compute.queries import GetJob, JobView, get_job
 from p2p_aios.ledger.compute.trainings.records import TRAININGS, TrainingJob
+from p2p_aios.ledger.execute import BuiltBlock
 from p2p_aios.types.compute import CancelJob
+from p2p_aios.types.event import Event
 from p2p_aios.units import Amount
 from tests.sim.buyer.chain import CHECK_BLOCKS, PARAMS
 from tests.sim.buyer.conditions import Bound, Kind
@@ -29,14 +31,15 @@ class User:
         self.ends: list[str] = []
         """How each run that buys has ended."""
         self._calm_runs = 0
+        self.network.listeners.append(self._cancel_by_id)
 
     def act(self) -> None:
         """Go on until the job is complete, or cancelled for good."""
         self._set_first_bound()
-        stop_height = self.conditions.cancel_height
-        while not self._buy(stop_height):
-            if stop_height is not None and self.network.height >= stop_height:
-                stop_height = None
+        cancel_height = self.conditions.cancel_height
+        while not self._buy(None if self.conditions.cancels_by_id else cancel_height):
+            if cancel_height is not None and self.network.height >= cancel_height:
+                cancel_height = None
                 self._cancel()
                 if not self.conditions.resumes:
                     return self._save_finished()
@@ -77,6 +80,16 @@ class User:
             self.job.max_cost = max(self.job.max_cost, self.job.quote(self._open(Goal.LOOK)))
             self.network.note("user: raises the bound to", self.job.max_cost)
 
+    def _cancel_by_id(self, _block: BuiltBlock, _events: list[Event]) -> None:
+        if self.conditions.cancels_by_id and self.network.height == self.conditions.cancel_height:
+            for work in [*filter(goes_on, self._find_ordered())][:1]:
+                self.network.note("user: cancels", work.id, "by its id")
+                self._send_cancellation(work)
+
+    def _send_cancellation(self, work: JobView | TrainingJob) -> None:
+        with suppress(AiosError):
+            self.node.submit(self.effects.sign(CancelJob(work.id), Amount(0)))
+
     def _cancel(self) -> None:
         """Repeat the cancellation until all orders have ended."""
         self.network.note("user: cancels the job")
@@ -104,8 +117,7 @@ class User:
             with suppress(AiosError):
                 self.node.submit(self.effects.signed[entry.signed])
         for work in due:
-            with suppress(AiosError):
-                self.node.submit(self.effects.sign(CancelJob(work.id), Amount(0)))
+            self._send_cancellation(work)
         self.network.wait_blocks(1)
         return not undecided or bool(self.job.choices)
 

@@ -67,6 +67,8 @@ class Validator:
     def _fetch_demanded(self, job: Hash) -> None:
         if (delivery := self._find_delivery(job)) is None:
             return
+        if self.network.happens(self.network.faults.undecided_audit):
+            return self._report(job, PartFinding.UNABLE)
         delivery.reaches_buyer |= delivery.reaches_validators
         self._report(
             job, PartFinding.RIGHT if delivery.reaches_validators else PartFinding.WITHHELD
@@ -79,8 +81,9 @@ class Validator:
             return True
         if job not in self.node.evidence or self.node.is_down:
             return False
-        is_wrong = delivery.is_wrong_at(accusation.row)
-        self._report(job, PartFinding.WRONG if is_wrong else PartFinding.RIGHT)
+        finding = PartFinding.WRONG if delivery.is_wrong_at(accusation.row) else PartFinding.RIGHT
+        is_unable = self.network.happens(self.network.faults.undecided_audit)
+        self._report(job, PartFinding.UNABLE if is_unable else finding)
         return True
 
     def _audit_training(self, id: Hash) -> None:
