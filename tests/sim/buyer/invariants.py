@@ -58,7 +58,7 @@ class Invariants:
         self._fetched: set[Hash] = set()
         self._paid: defaultdict[int, list[Delivery]] = defaultdict(list)
         self._lost: set[Hash] = set()
-        """The jobs that the chain has paid before the buyer had their outputs, which nodes delete."""
+        """The jobs that were paid before the buyer had their outputs, which nodes then delete."""
         self._paying: set[Hash] = set()
         self._refuted: set[Hash] = set()
         """The jobs whose results the buyer has found wrong."""
