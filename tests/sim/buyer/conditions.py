@@ -1,6 +1,6 @@
 """What a seed makes of a world: its job, its workers, its faults, and the habits of its user."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from random import Random
 
@@ -39,6 +39,10 @@ class Character(Enum):
     """A stranger's orders take its places."""
 
 
+_SHIRKERS = (Character.WITHHOLDER, Character.DECLINER, Character.VANISHER, Character.BUSY)
+"""They keep their bonds, so they can finish the job in the end."""
+
+
 class Bound(Enum):
     NONE = auto()
     QUOTE = auto()
@@ -75,6 +79,8 @@ class Conditions:
     check: float | None = None
     twice: bool = False
     may_dispute: bool = True
+    stubbornness: float = 0.7
+    """The share of its parts in which a worker shows its character. It does the others well."""
     liars_agree: bool = False
     looks_often: bool = False
     """Whether the buyer looks several times in a block, as the real one does."""
@@ -113,7 +119,7 @@ def draw_conditions(seed: int) -> Conditions:
         rows = [random.randint(1, 4) for _ in range(parts)]
     honest = (2 if twice or kind.is_training else 1) + (random.random() < 0.3)
     others = random.choices([*Character], (1, 4, 2, 2, 1, 1, 1, 1, 1), k=random.randint(0, 3))
-    return Conditions(
+    conditions = Conditions(
         seed,
         kind,
         tuple(rows),
@@ -131,6 +137,11 @@ def draw_conditions(seed: int) -> Conditions:
         resumes=random.random() < 0.5,
         absence=random.choice((0, 0, 0.2)),
     )
+    if random.random() < 0.15:  # Too few workers are reliable, until the faults end.
+        shirkers = random.choices(_SHIRKERS, k=random.randint(1, honest))
+        workers = (*shirkers, *conditions.workers[len(shirkers) :])
+        return replace(conditions, workers=workers, stubbornness=random.choice((0.7, 1)))
+    return conditions
 
 
 def _draw_faults(random: Random) -> Faults:

@@ -50,8 +50,6 @@ from tests.sim.buyer.network import Delivery, Network
 from tests.sim.buyer.node import Node
 
 ENGINES = tuple(sorted((toy.ENGINE, TRAINING_ENGINE)))
-IN_CHARACTER = 0.7
-"""The share of its parts in which a worker shows its character. It does the others well."""
 _LIARS = (Character.LIAR, Character.SHY_LIAR)
 _CHEATS = (*_LIARS, Character.GARBLER, Character.BLOATER)
 
@@ -113,7 +111,8 @@ class Workers:
                 network.send(worker.key, ReportWorker(True))
 
     def _draw_conduct(self, worker: Worker) -> Character:
-        return worker.character if self.network.happens(IN_CHARACTER) else Character.HONEST
+        is_in_character = self.network.happens(self.network.conditions.stubbornness)
+        return worker.character if is_in_character else Character.HONEST
 
     def _draw_blocks(self) -> int:
         return self.network.random.choice((1, 1, 1, 2, 3))
