@@ -51,18 +51,18 @@ def test_a_seed_repeats_its_world(seed):
     assert any("< Submit" in line for line in first)
 
 
-def find_violation(is_likely=lambda _conditions: True):
-    """Run the drawn worlds until one fails. is_likely: the others are skipped, to save time."""
+def find_violation(invariant, is_likely=lambda _conditions: True):
+    """Run the drawn worlds until one breaks this invariant, and say how. Empty if none does.
+
+    is_likely: the other worlds are skipped, to save time.
+    """
     for conditions in filter(is_likely, map(draw_conditions, range(SEARCHED_WORLDS))):
         try:
             run_world(conditions)
         except Violation as violation:
-            found = violation
-            break
-    else:
-        pytest.fail("no world has found the fault")
-    assert found.__notes__[0].endswith(f"python -m tests.sim.buyer --seed {conditions.seed}")
-    return found
+            if violation.invariant == invariant:
+                return "\n".join([str(violation), *violation.__notes__])
+    return ""
 
 
 def test_the_worlds_find_a_check_that_crashes_on_a_malformed_result(monkeypatch):
@@ -79,7 +79,7 @@ def test_the_worlds_find_a_check_that_crashes_on_a_malformed_result(monkeypatch)
         return results
 
     monkeypatch.setattr(toy, "read_output", read_or_crash)
-    assert find_violation().invariant in ("accusation", "ending")
+    assert "ends with internal_error" in find_violation("ending")
 
 
 def test_the_worlds_find_an_output_that_is_too_large_to_be_accused(monkeypatch):
@@ -96,7 +96,7 @@ def test_the_worlds_find_an_output_that_is_too_large_to_be_accused(monkeypatch):
 
     monkeypatch.setattr(Order, "admits", lambda *_: True)
     monkeypatch.setattr(step, "_hear", end_on_refusal)
-    assert find_violation().invariant in ("accusation", "ending")
+    assert "ends with blob_too_large" in find_violation("ending")
 
 
 def test_the_worlds_find_a_bound_that_reserves_only_one_dispute(monkeypatch):
@@ -111,7 +111,7 @@ def test_the_worlds_find_a_bound_that_reserves_only_one_dispute(monkeypatch):
         return is_bound and Character.SHY_LIAR in conditions.workers and len(conditions.rows) == 1
 
     monkeypatch.setattr(pricing, "_defending_fee", one_fee)
-    assert find_violation(is_tight).invariant == "accusation"
+    assert "has passed unused" in find_violation("accusation", is_tight)
 
 
 def test_the_worlds_find_a_part_that_is_paid_twice(monkeypatch):
@@ -127,7 +127,7 @@ def test_the_worlds_find_a_part_that_is_paid_twice(monkeypatch):
     list_copies, load_all = OrderBook.list_copies, OrderBook.__init__
     monkeypatch.setattr(OrderBook, "__init__", load)
     monkeypatch.setattr(OrderBook, "list_copies", list_own_copies)
-    assert find_violation().invariant == "paid twice"
+    assert "python -m tests.sim.buyer --seed " in find_violation("paid twice")
 
 
 def test_the_worlds_find_an_order_that_is_given_up_while_it_can_still_come(monkeypatch):
@@ -140,7 +140,7 @@ def test_the_worlds_find_an_order_that_is_given_up_while_it_can_still_come(monke
         return hear(buyer, event)
 
     monkeypatch.setattr(step, "_hear", give_up_early)
-    assert find_violation().invariant == "cost"
+    assert "is spent, but the journal has" in find_violation("cost")
 
 
 def test_the_worlds_find_an_accusation_of_a_right_row(monkeypatch):
@@ -150,9 +150,9 @@ def test_the_worlds_find_an_accusation_of_a_right_row(monkeypatch):
         accuse(buyer, replace(action, accusation=replace(action.accusation, row=0)))
 
     monkeypatch.setattr(settling, "accuse", accuse_first_row)
-    assert "is accused of a right row" in str(find_violation())
+    assert "is accused of a right row" in find_violation("accusation")
 
 
 def test_the_worlds_find_the_results_of_a_liar_that_are_kept(monkeypatch):
     monkeypatch.setattr(results, "_drop_liar", lambda buyer, liar: buyer.known_liars.add(liar))
-    assert find_violation().invariant == "rows"
+    assert "results that were found wrong" in find_violation("rows")

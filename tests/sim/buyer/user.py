@@ -5,7 +5,7 @@ from contextlib import suppress
 from compute.sdk.buying.core import cancelling
 from compute.sdk.buying.core.state import Buyer, Goal, cancelled_batch
 from compute.sdk.buying.outcomes import goes_on, is_open
-from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import GetJob, JobView, get_job
 from p2p_aios.ledger.compute.trainings.records import TRAININGS, TrainingJob
 from p2p_aios.ledger.execute import BuiltBlock
@@ -87,7 +87,7 @@ class User:
                 self._send_cancellation(work)
 
     def _send_cancellation(self, work: JobView | TrainingJob) -> None:
-        with suppress(AiosError):
+        with suppress(Invalid):
             self.node.submit(self.effects.sign(CancelJob(work.id), Amount(0)))
 
     def _cancel(self) -> None:
@@ -114,7 +114,7 @@ class User:
             due = cancelling.choose_parts(going, TARIFF.cancel_fee, book.parts, 0, None)
         undecided = [it for it in entries if self.effects.find_outcome(it, height) is None]
         for entry in undecided:
-            with suppress(AiosError):
+            with suppress(Invalid):
                 self.node.submit(self.effects.signed[entry.signed])
         for work in due:
             self._send_cancellation(work)
