@@ -165,7 +165,7 @@ def _quote(call: PythonCall, training: FileTraining, *, price_only: bool) -> Job
         workers=own.workers,
         quota_wait_s=own.quota_wait_s,
         is_private=own.is_private,
-        readers=own.readers,
+        readers=tuple(map(call.reword, own.readers)),
     )
 
 

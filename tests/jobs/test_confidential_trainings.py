@@ -224,6 +224,11 @@ def test_a_state_may_be_larger_than_the_output_of_a_batch(net):
     assert max(it.stat().st_size for it in Path("wide").rglob("*.state")) > PART_BYTES_MAX
 
 
+def test_python_is_told_of_readers_in_its_own_keywords():
+    price = jobs.train("houses.csv", label="price", model="linear", confidential=True, quote=True)
+    assert "`workers` limits the job" in price.readers[0]
+
+
 def test_a_trial_keeps_its_two_workers_also_if_they_are_busy(net, monkeypatch):
     with net.working(), net.working():
         monkeypatch.setattr(WorkerDraw, "has_place", lambda *_: False)

@@ -282,6 +282,8 @@ def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", id: Hash | None) -
     price = f"about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
     earlier = f" (earlier runs: {format_amount(quote.spent)} AIOS)" if quote.spent else ""
     yield f"Price: {price if total else 'nothing more'}{earlier}"
+    if quote.confidential and quote.fees:
+        yield "Most of these fees are a reserve for disputes, which you pay only if there are any."
     bound = f"This run orders a part at most {ORDERS_MAX} times."
     if terms.max_cost is not None:
         bound = f"--max-cost allows {format_amount(terms.max_cost)} AIOS in all."
