@@ -103,12 +103,13 @@ def tell_dispute(buyer: Buyer, action: DisputePart) -> None:
 def decide(buyer: Buyer, id: Hash, outcome: Outcome) -> None:
     """Count a decided payment or dispute. Its jobs must be seen again before the next one."""
     action = _action_of(buyer.book.pending[id])
+    is_payment = isinstance(action, PayParts)
     buyer.book.drop_settlement(id, is_included=outcome.is_included)
     for job in _jobs_of(action):
         tracked = buyer.track(job)
         tracked.view, tracked.looked_s, tracked.failing_s = None, -math.inf, math.inf
+        tracked.is_paid = is_payment and outcome.is_included and not outcome.failure
     if outcome.failure:
-        is_payment = isinstance(action, PayParts)
         count_failure(buyer, _jobs_of(action)[0], outcome.failure, is_payment=is_payment)
 
 
@@ -161,7 +162,7 @@ def _list_payable(buyer: Buyer, orders: list[Order]) -> list[Order]:
     return [
         order
         for order in orders
-        if not (order.is_unchecked or order.worker in suspects)
+        if not (order.is_unchecked or order.worker in suspects or buyer.track(order.job).is_paid)
         and buyer.stage_of(order.job) in _OUR_TURN
     ]
 

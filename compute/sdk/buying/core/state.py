@@ -83,6 +83,8 @@ class Tracked:
     refetch_s: float = -math.inf
     is_withheld: bool = False
     """Whether its output should be demanded."""
+    is_paid: bool = False
+    """Whether a block has its payment. A node that is behind may still show it as open."""
     shown_s: float = -math.inf
     failed_settlements: int = 0
     redispute_s: float = -math.inf

@@ -15,7 +15,7 @@ from compute.sdk.buying.core.records import Order
 from p2p_aios.errors import Invalid
 from tests.sim.buyer import toy
 from tests.sim.buyer.chain import small_limits
-from tests.sim.buyer.conditions import Bound, Character, Conditions, Kind, draw_conditions
+from tests.sim.buyer.conditions import Bound, Character, Conditions, Faults, Kind, draw_conditions
 from tests.sim.buyer.invariants import Violation
 from tests.sim.buyer.world import run_world
 
@@ -156,3 +156,11 @@ def test_the_worlds_find_an_accusation_of_a_right_row(monkeypatch):
 def test_the_worlds_find_the_results_of_a_liar_that_are_kept(monkeypatch):
     monkeypatch.setattr(results, "_drop_liar", lambda buyer, liar: buyer.known_liars.add(liar))
     assert "results that were found wrong" in find_violation("rows")
+
+
+def test_a_node_that_is_behind_does_not_make_the_buyer_pay_again():
+    """It shows paid parts as open. The chain would refuse each further payment, and end the run."""
+    honest, faults = (Character.HONEST,), Faults(old_height=0.8)
+    for seed in range(20):
+        batch = Conditions(seed, Kind.CONFIDENTIAL_BATCH, (2,), honest, looks_often=True)
+        assert run_world(replace(batch, faults=faults, calm_height=60)).ends == [""]
