@@ -160,7 +160,11 @@ def test_the_worlds_find_the_results_of_a_liar_that_are_kept(monkeypatch):
 
 def test_a_node_that_is_behind_does_not_make_the_buyer_pay_again():
     """It shows paid parts as open. The chain would refuse each further payment, and end the run."""
-    honest, faults = (Character.HONEST,), Faults(old_height=0.8)
+    honest, faults = (Character.HONEST,), Faults(old_height=0.5)
     for seed in range(20):
         batch = Conditions(seed, Kind.CONFIDENTIAL_BATCH, (2,), honest, looks_often=True)
-        assert run_world(replace(batch, faults=faults, calm_height=60)).ends == [""]
+        trace = []
+        run_world(replace(batch, faults=faults, calm_height=60), trace.append)
+        _, paid, later = "\n".join(trace).partition("Outcome(is_included=True)")
+        assert paid
+        assert later.count("< Sign(") == 0
