@@ -1,18 +1,19 @@
 """What the parts of a training pay, how long they may take, and which workers fit them."""
 
-from compute.sdk.buying.offers import DRAWN, choose_payment
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from statistics import median_low
 from typing import Final
 
 from compute.fitting.api import PART_MS, FitPlan, PlannedTrial
 from compute.sdk.buying.confidential.terms import Confidentiality
-from compute.sdk.buying.offers import find_takers, list_covers, require_audits
+from compute.sdk.buying.offers import (
+    DRAWN,
+    choose_payment,
+    find_takers,
+    require_audits,
+)
 from compute.sdk.buying.prices import (
-    PAY_PER_FEE,
-    PRICE_PER_S,
     BatchTerms,
     JobTariff,
 )
@@ -20,7 +21,6 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, GetOffers, get_offers
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
-from p2p_aios.types.compute import WorkerCondition
 from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.pretrained import TABLES_ONLY, PretrainedBase
 from p2p_aios.types.trainings import TRAINING_ARITHMETIC, TRAINING_SEATS, SubmitTraining
@@ -163,7 +163,3 @@ def describe_narrow_draw(workers: Sequence[BatchOffer], payment: Amount) -> str:
         f"at {format_amount(payment)} AIOS a part, workers with {100 * excluded / total:.0f} % of "
         f"the bonded coins cannot be drawn, so one owner gets both seats more easily; {remedy}"
     )
-
-
-
-

@@ -176,7 +176,8 @@ class ConfidentialStory:
         await market.workers.pop("liar").stop(signal.SIGTERM)
         left, struck = await market.bonds(), {worker for part in parts for worker in part.struck}
         lost = balance + bonds["liar"] - await market.balance("liar") - left.pop("liar")
-        is_caught = struck == {market.accounts["liar"]} and lost >= bonds["liar"] > 0
+        # It may have earned a little with a standing job meanwhile.
+        is_caught = struck == {market.accounts["liar"]} and lost > 0.9 * bonds["liar"] > 0
         outcome = f"one false row among {ROWS:,} costs the liar {lost / AIOS:.2f} AIOS"
         self._check("the liar loses its bond", [] if is_caught else [outcome])
         self._check("nobody else loses a bond", [name for name in left if left[name] < bonds[name]])
