@@ -1,7 +1,10 @@
 """How a receipt names a model that no chain knows, in any format: by the `base` of its claim.
 
 A transformer is its own base. Any other model gets one without a name and without parameters, whose
-id covers its format, too. So programs that lack the format still read the receipt.
+id covers its format, too. So programs that lack the format still read the receipt. That id is
+the SHA-256 of this canonical JSON:
+
+    ["aios/model", format, version, settings in hex, [CIDs of its files], id of its base or null]
 """
 
 from dataclasses import replace

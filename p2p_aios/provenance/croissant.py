@@ -2,7 +2,12 @@
 
 The data itself is private. So the only file of the document is the object on the storage network,
 or the commitment to the content. The terms of use are terms of the Data Use Ontology (DUO), and
-say what the chain enforces.
+say what the chain enforces: research comes with DUO_0000046 (non-commercial), a list of users is
+DUO_0000026, and a last epoch DUO_0000025.
+
+The `url` is `ipfs://` with the object's CID, and `sha256` the hash of its first block. Without an
+object, both hold the salted commitment, because Croissant's validator demands a checksum, and a
+real one would let people test guesses.
 """
 
 import json

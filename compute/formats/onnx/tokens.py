@@ -1,4 +1,12 @@
-"""Turns texts into the inputs of a transformer, as the files of its tokenizer say."""
+"""Turns texts into the inputs of a transformer, as the files of its tokenizer say.
+
+A text is cut at the smallest of the graph's length, `max_position_embeddings`, `model_max_length`
+and `max_seq_length`. Without the last two, the `truncation` of tokenizer.json counts too.
+
+A graph of fixed length is padded to that length, and SigLIP always to its full one. Any other is
+padded only if it has no `attention_mask`, to the length or the multiple that its files state. Token
+and side come from tokenizer_config.json, or else from tokenizer.json, or else from config.json.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

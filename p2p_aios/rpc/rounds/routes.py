@@ -1,5 +1,17 @@
 """The round store as plain HTTP, under `/rounds`.
 
+    GET  /rounds                       `quota_bytes` and `free_bytes`
+    PUT  /rounds/STUDY/SLOT/CID        stores an item of up to 64 MiB, and needs `Content-Length`
+    GET  /rounds/STUDY/SLOT/CID        an item, also from peers unless it exceeds `?bytes_max=`
+    GET  /rounds/STUDY/SLOT/sum        adds 2 to 64 masked chunks: `?size=BYTES&of=CID,CID`
+    POST /rounds/STUDY/SLOT/lacking    of a JSON list of up to 1,024 CIDs, those that the node lacks
+
+STUDY is the id in hexadecimal, and SLOT is `start`, `result` or the number of a step. A slot needs
+the node's token, or the sign-in of the submitter or of a site. The submitter uploads the start, and
+the sites all else, at most one step ahead of the chain. Each sender may put the study's
+`upload_bytes` into a slot, where an item counts at least 4,096 bytes. `types.rounds` has the format
+of masked chunks. The node proves nothing about a sum: the sites check its tags.
+
 The limits of strangers would allow a site about 12 MB/s. So the transfers of a study's parties
 count neither as calls nor as steps (`rpc.http.throttle`), but against a rate of their own.
 """
