@@ -1,7 +1,19 @@
 """The file of an invitation: all that a guest needs to find a network, trust it, and join once.
 
 It is JSON in base64 between two marker lines, as in PEM (RFC 7468), so that it survives mail
-programs that wrap, indent or quote lines. A checksum shows all other damage.
+programs that wrap, indent or quote lines. The lines are `BEGIN AIOS INVITATION` and
+`END AIOS INVITATION`, framed by dashes. Before the JSON stand the first 8 bytes of its SHA-256,
+which show damage, but no forgery.
+
+| field | content |
+|---|---|
+| `format` | 1, or 2 for a worker |
+| `network` | the name of the network |
+| `checkpoint` | chain id and committee, as `aios node checkpoint` writes them |
+| `nodes` | 1 to 16, with `url`, and perhaps `certificate` in PEM and the multiaddress `peer` |
+| `name`, `roles` | what the guest becomes. The chain's record of them counts, and has the expiry |
+| `secret` | the secret key of the *ticket*, in hex. It signs the guest's address once |
+| `worker` | only in format 2: `membership`, or `coins` for a testnet |
 """
 
 import base64

@@ -2,6 +2,13 @@
 
 Each kind of data in a node's folder has a number for its format. Data of a newer or older format is
 not damaged, and nothing may change it: another version of AIOS can still use it.
+
+| part of `data/` | format | where the number is |
+|---|---|---|
+| `chain` | 2, or 3 if old blocks are missing | a record in the database |
+| `journal` | 2 | the header of each segment |
+| `blobs`, `columns` | 0 | `user_version` of their SQLite files |
+| `history` | 1 | a record in the database |
 """
 
 from collections.abc import Container

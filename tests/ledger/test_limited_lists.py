@@ -17,7 +17,7 @@ CONTESTED: Final = {
     "AuditIndex.open": "a more valuable job gets the place",
     "AuditIndex.sealed": "as `open`",
     "CheckIndex.open": "a higher surcharge gets the place",
-    "ConfidentialWorker.parts": "it does help: see docs/concepts/confidential-jobs.md",
+    "ConfidentialWorker.parts": "it does help: see docs/concepts/job-threat-model.md",
     "DueParts.jobs": "further parts get a later deadline",
     "PartHolders.workers": "four times as many as there are workers, each with a bond",
     "Departures.addresses": "four times as many as there are validators, each with a bond",
@@ -35,7 +35,7 @@ CONTESTED: Final = {
     "TaskDebts.debts": "the smallest debts are forgotten first",
     "TaskIndex.open": "a task that locks more gets the place",
     "TaskIndex.recent": "only for people who look around",
-    "TrainingIndex.open": "it does help: see docs/concepts/limits.md",
+    "TrainingIndex.open": "it does help: see docs/concepts/job-threat-model.md",
     "ValidatorIndex.addresses": "a higher bond gets the place of one without influence",
     "WorkerIndex.places": "a higher bond gets the place",
 }

@@ -257,7 +257,7 @@ def test_the_manual_gives_the_chances_of_the_real_draw():
     for faked in (range(32), range(288, 320), range(0, 320, 10)):
         caught = sum(not drawn.isdisjoint(faked) for drawn in draws)
         assert caught / len(draws) == pytest.approx(chance, abs=0.02)
-    manual = (ROOT / "docs/concepts/batches.md").read_text()
+    manual = (ROOT / "docs/concepts/job-threat-model.md").read_text()
     lines = re.findall(r"\| (a|every) tenth .*? \| (\d+) \| (.*) \|", manual)
     assert len(lines) == 4
     for kind, parts, told in lines:
