@@ -1,8 +1,13 @@
 # A testnet of one node and two Ray workers. docs/operators/containers.md explains it.
 name: aios
 
+x-logging: &logging
+  driver: json-file
+  options: {max-size: 8m, max-file: "2"}
+
 x-worker: &worker
   build: .
+  logging: *logging
   depends_on:
     invite: {condition: service_completed_successfully}
   restart: unless-stopped
@@ -13,6 +18,7 @@ services:
   node:
     build: .
     command: aios testnet up --nodes 1 --no-ray --host node
+    logging: *logging
     healthcheck:
       test: eval "$$(aios testnet env)" && aios node status
       interval: 15s

@@ -37,6 +37,7 @@ BY_CODE = {
     "compute/service/course.py": "names the remedy if nobody offers confidential work",
     "compute/pretrained/bases.py": "names --model as the remedy for a missing model",
     "p2p_aios/ledger/compute/confidential/closing.py": "a job's record says that it is cancelled",
+    "testnet/ensemble/stranded.py": "the code of a node's problem, which has no traits",
     "testnet/lab/bench/batch/timed_validator.py": "a receipt's code",
     "compute/sdk/jobs.py": "a job's record says that it is cancelled",
     "compute/sdk/buying/outcomes.py": "a job's record says that it is cancelled",

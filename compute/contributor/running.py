@@ -3,8 +3,10 @@
 Its work comes over the RPC of its nodes (`standalone`), or over an operator's Ray (`worker`).
 """
 
+import logging
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 import trio
 
@@ -27,8 +29,13 @@ from compute.models.local_data import NO_DATA
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import ProgressListener, ignore_progress
+from p2p_aios.system.disk import find_low_space
 from p2p_aios.types.pretrained import AcceptedBases, AllowedBases
 from p2p_aios.units import Amount
+
+DISK_CHECK_S: Final = 60.0
+
+log = logging.getLogger(__name__)
 
 
 async def run_site(
@@ -144,6 +151,7 @@ async def _find_source(config: SiteConfig, key: KeyPair, token: str | None) -> C
 async def _work(site: RunningSite) -> None:
     config = site.config
     async with open_tasks() as nursery:
+        nursery.start_soon(warn_of_low_space, config.folder)
         if config.page is not None:
             from compute.contributor.log.page import serve_page
 
@@ -152,3 +160,18 @@ async def _work(site: RunningSite) -> None:
             await work_over_ray(site, config.cluster)
         else:
             await work_over_rpc(site, config.cluster)
+
+
+async def warn_of_low_space(folder: Path) -> None:
+    """Log once whenever the disk of a site's folder becomes nearly full, until cancelled."""
+    was_low = False
+    while True:
+        free = find_low_space(folder)
+        if free is not None and not was_low:
+            log.warning(
+                "only %d MiB are free on the disk of %s; `aios doctor` says what takes it",
+                free >> 20,
+                folder,
+            )
+        was_low = free is not None
+        await trio.sleep(DISK_CHECK_S)

@@ -18,6 +18,7 @@ from numba.core.serialize import dumps
 
 from compute.exact.compiler_progress import report_compiling
 from p2p_aios.errors import Unavailable
+from p2p_aios.system.disk import KERNEL_BYTES_MAX, trim_cache
 from p2p_aios.system.files import try_lock
 
 THREAD_WORK_MIN: Final = 1 << 22
@@ -140,6 +141,8 @@ class _CheckedCache(FunctionCache):  # type: ignore[misc]
             path, code = self._path(signature, result.codegen), dumps(self._impl.reduce(result))
             with suppress(OSError):
                 path.write_bytes(self._checksum(path, code) + b"\n" + code)
+            # Each release and each processor adds files. The folder has no other program's code.
+            trim_cache(path.parent.glob("*.nbc"), KERNEL_BYTES_MAX)
 
     def _path(self, signature: Any, codegen: Any) -> Path:
         key = sha256(repr((signature, codegen.magic_tuple())).encode()).hexdigest()

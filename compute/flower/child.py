@@ -17,6 +17,7 @@ from compute.flower.project import AppConfig, AppProject, environment_missing, r
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import PYTHON, public_environment
+from p2p_aios.system.disk import bound_log
 from p2p_aios.system.process import ONE_THREAD
 
 CHECK_S: Final = 0.25
@@ -159,6 +160,7 @@ class InstalledApp:
     def _run(self, folder: Path, output: Path, check: Callable[[], None]) -> int | None:
         """The exit status, if there is no reply."""
         script = self.python, "-I", "-u", host.__file__, folder
+        bound_log(output)
         # Only the watch holds this pipe open, so its end is noticed without polling.
         reader, writer = os.pipe()
         with open(reader, "rb") as ended, selectors.DefaultSelector() as waiting:
@@ -179,6 +181,7 @@ class InstalledApp:
                 check()
                 while not waiting.select(CHECK_S) and not (folder / "reply").exists():
                     check()
+                    bound_log(output)
                 waiting.select(EXIT_S_MAX)
         return None if (folder / "reply").exists() else watch.returncode
 

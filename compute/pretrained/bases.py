@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from compute.pretrained.downloads import downloading_for_others, note_use
 from compute.pretrained.files import open_pretrained
 from compute.pretrained.gguf.names import TYPED_NAME, is_gguf_name
 from compute.pretrained.model import CheckModel, Pretrained
@@ -30,7 +31,7 @@ def open_base(
     """As `open_pretrained`, but a name is opened only once."""
     key = _plain_name(name)
     with _TURN:
-        if key not in _BY_NAME:
+        if key not in _BY_NAME or _is_deleted(_BY_NAME[key]):
             _BY_NAME[key] = open_pretrained(
                 key, on_progress=on_progress, parameters_max=size_max, check=check
             )
@@ -85,7 +86,8 @@ def find_base(
         pretrained = open_base(remote_name(wanted.name), on_progress, wanted.parameters)
     elif pretrained is None and allowed and _may_download(wanted, allowed):
         # Not the task's commit: anybody can add one to a repository, by a pull request.
-        pretrained = open_base(remote_name(wanted.title), on_progress, wanted.parameters)
+        with downloading_for_others(wanted.title.partition(":")[0]):
+            pretrained = open_base(remote_name(wanted.title), on_progress, wanted.parameters)
     if pretrained is None:
         raise Invalid(
             "base_missing",
@@ -93,6 +95,8 @@ def find_base(
             f"{wanted.id.hex()}; set {FOLDERS_VARIABLE} to it",
         )
     pretrained = pretrained.with_id(wanted.id) or pretrained
+    if pretrained.hub_name:
+        note_use(pretrained.hub_name)
     if allowed is not None and pretrained.needs_naming and not _is_named(wanted, allowed):
         raise Invalid(
             "base_not_allowed",
@@ -152,6 +156,11 @@ def _may_download(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
 def _opened(wanted: PretrainedBase) -> list[Pretrained]:
     with _TURN:
         return [own for one in _BY_NAME.values() if (own := one.with_id(wanted.id))]
+
+
+def _is_deleted(pretrained: Pretrained) -> bool:
+    """Whether a download is gone from the cache, so that it must be fetched again."""
+    return bool(pretrained.hub_name) and not pretrained.path.exists()
 
 
 def _is_model(place: str) -> bool:

@@ -18,6 +18,7 @@ from compute.pretrained.config import malformed
 from compute.pretrained.room import describe_size
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import LongStep, OnStep, quietly
+from p2p_aios.system.disk import HASH_BYTES_MAX, trim_cache
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.paths import find_home
 
@@ -93,6 +94,7 @@ class FileHasher:
                 for folder in (home, home / "hashes"):
                     folder.mkdir(0o700, parents=True, exist_ok=True)
                 replace_file(home / "hashes" / name, note)
+                trim_cache((home / "hashes").iterdir(), HASH_BYTES_MAX)
 
 
 @contextmanager

@@ -29,6 +29,7 @@ from huggingface_hub.utils import build_hf_headers, parse_ratelimit_headers  # t
 from huggingface_hub.utils._http import hf_request_event_hook
 
 from compute.pretrained.config import malformed
+from compute.pretrained.downloads import folder_of, keep_for_user, note_blob, note_use
 from compute.pretrained.hashes import FileHasher
 from compute.pretrained.room import check_disk
 from p2p_aios.errors import Invalid, Unavailable
@@ -97,8 +98,11 @@ class HubSnapshot:
         self._absent: list[Path] = []
         if "/" not in self.repository:
             self.repository = self._with_owner()
-        self._cache = _cache_of(self.repository)
+        self._cache = folder_of(self.repository)
         self._reference = self._cache / "refs" / self._revision
+        if hasher.is_renewed:
+            keep_for_user(self.repository)
+        note_use(self.repository)
 
     @cached_property
     def commit(self) -> str:
@@ -151,6 +155,7 @@ class HubSnapshot:
         etag, size = offer
         if not self._has_hash(path, etag, file):
             blob = self._cache / "blobs" / etag
+            note_blob(self.repository, etag)
             with self._open_draft(etag, file) as draft:
                 if not self._has_hash(blob, etag, file):
                     self._download(file, draft, size)
@@ -240,7 +245,7 @@ class HubSnapshot:
 
     def _with_owner(self) -> str:
         """A task must name the owner. The hub tells it by a redirection; a mirror may not."""
-        noted = _cache_of(self.repository) / ".aios_name"
+        noted = folder_of(self.repository) / ".aios_name"
         name = noted.read_text(errors="replace") if noted.is_file() else ""
         if (named := _NAME.fullmatch(name)) and not self._is_renewed:
             return named[1]
@@ -388,10 +393,6 @@ class HubSnapshot:
             f"there is no folder {self.repository}, and Hugging Face {why}",
             **details,
         )
-
-
-def _cache_of(repository: str) -> Path:
-    return Path(constants.HF_HUB_CACHE, "models--" + repository.replace("/", "--"))
 
 
 def _asked_wait_s(headers: Mapping[str, str]) -> float:

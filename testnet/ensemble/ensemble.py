@@ -13,8 +13,8 @@ from typing import Final
 import trio
 
 from p2p_aios.errors import AiosError, Unavailable, require
+from p2p_aios.system.disk import bound_log
 from testnet.ensemble.forking import start_services
-from testnet.ensemble.logs import bound_log
 from testnet.ensemble.processes import ProcessId, boot_id, find_processes, read_process, sweep
 from testnet.ensemble.service import ORPHAN_GRACE_S, ServiceProcess, ServiceSpec, stop_services
 from testnet.ensemble.state import EnsembleState, ServiceState, read_state, write_state
@@ -122,6 +122,7 @@ class Ensemble:
             write_state(self.layout, self.state())
             for service in self.services:
                 bound_log(service.spec.log)
+            bound_log(self.layout.log("supervisor"))
             await trio.sleep(STATE_GAP_S)
             with trio.move_on_after(TEND_S):
                 await self._changed.wait()

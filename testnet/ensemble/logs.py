@@ -1,7 +1,6 @@
-"""The log files of the child processes: limit their size, read their end, follow them."""
+"""The log files of the child processes: read their end, and follow them."""
 
 import os
-import shutil
 from collections.abc import AsyncGenerator, Callable, Sequence
 from pathlib import Path
 from typing import Final
@@ -11,8 +10,6 @@ import trio
 from p2p_aios.errors import Invalid
 from testnet.folder.layout import Layout, read_any_plan
 
-LOG_BYTES_MAX: Final = 16 << 20
-"""A longer log is renamed to NAME.log.1, which replaces the older NAME.log.1."""
 TAIL_BYTES_MAX: Final = 1 << 20
 FOLLOW_POLL_S: Final = 0.2
 
@@ -23,17 +20,6 @@ def find_log(layout: Layout, name: str) -> Path:
     if name not in known:
         raise Invalid("unknown_process", f"{name!r} is none of {', '.join(known)}")
     return layout.log(name)
-
-
-def bound_log(log: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
-    """Rename a log longer than `bytes_max`. Lines written at the same time may be lost."""
-    try:
-        if log.stat().st_size <= bytes_max:
-            return
-    except FileNotFoundError:
-        return
-    shutil.copyfile(log, log.with_name(f"{log.name}.1"))
-    os.truncate(log, 0)
 
 
 def tail(log: Path, lines: int) -> Sequence[str]:

@@ -18,6 +18,7 @@ from p2p_aios.errors import AiosError
 from p2p_aios.system.process import ending_signals
 from testnet.ensemble.ensemble import Ensemble, Stages
 from testnet.ensemble.state import hold_lock
+from testnet.ensemble.stranded import rescue_stranded
 from testnet.folder.layout import Layout, Plan, read_plan, runtime_folder
 from testnet.folder.ports import require_free
 
@@ -71,6 +72,7 @@ async def _run_until(
     async with trio.open_nursery() as nursery:
         for ender in enders:
             nursery.start_soon(_cancel_after, ender, nursery.cancel_scope)
+        nursery.start_soon(rescue_stranded, ensemble)
         if watch is not None:
             nursery.start_soon(watch, ensemble)
         try:

@@ -66,6 +66,8 @@ HEAD_HOST: Final = 2
 """Last part of the Ray head's loopback address. The workers have the next ones."""
 ROOM_GIB: Final = 4
 """What each node offers as a storage provider."""
+HISTORY_DAYS: Final = 1
+"""For how long each node keeps blocks. So an idle testnet of four nodes stays below 2 GB."""
 JOBS_LIMIT: Final = "100000"
 """AIOS that the first node may spend on `job.run`."""
 OWN_ENTRIES: Final = (
@@ -309,6 +311,7 @@ def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
         },
         "network": {"listen": _listen(node), "peers": peers},
         "rpc": {"listen": f"127.0.0.1:{node.rpc_port}"},
+        "store": {"keep_history_days": HISTORY_DAYS},
     }
     if plan.has_tables:
         # On a busy machine, the quick blocks of a training would leave its RPC no time.

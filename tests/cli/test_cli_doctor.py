@@ -1,6 +1,7 @@
 """`aios doctor`: each fault is made, found, and comes with a remedy."""
 
 import ctypes
+import os
 import shutil
 import socket
 import time
@@ -13,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from p2p_aios.cli.doctor import space
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.certificate import make_certificate
 from p2p_aios.node.doctor import examination as doctor
@@ -23,6 +25,8 @@ from p2p_aios.node.doctor.machine import Finding
 from p2p_aios.system.sandbox import callfilter
 from p2p_aios.types.views import GatewayState, NodeProblem, SeatState, WorkView
 from p2p_aios.units import Millis
+from testnet.folder.creation import Wish, create
+from testnet.folder.layout import layout_at
 from tests.cli.conftest import Node, Run
 from tests.rpc.world import STATUS
 
@@ -66,6 +70,35 @@ def test_a_store_that_fills_up_is_reported_before_models_give_way(run: Run, node
     node.backend.blobs.put(b"1")
     (found,) = of(run("doctor", "--json").json, "models")
     assert (found["state"], "blob_quota_bytes" in found["remedy"]) == ("warning", True)
+
+
+@pytest.mark.usefixtures("node")
+def test_it_says_what_takes_the_disk_and_warns_before_it_is_full(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path / "own"))
+    monkeypatch.setattr(space, "SHORT_TEMPORARY", tmp_path)
+    monkeypatch.setattr(space.disk, "is_in_memory", lambda _: True)
+    create(layout_at(Path(".testnet")), Wish(nodes=2, has_ray=False))
+    chains = [f".testnet/nodes/node-{number}/data/chain" for number in range(2)]
+    for folder in ("own/arranged", "own/privacy", "aios-" + "0" * 16, "aios-other", *chains):
+        Path(folder).mkdir(parents=True)
+        Path(folder, "file").write_bytes(os.urandom(10**6))
+
+    def survey(*words: str) -> str:
+        return "\n".join(map(str, of(run("doctor", "--json", *words).json, "space")))
+
+    told = survey()
+    assert f"1.0 MB in {tmp_path}/own/arranged: a cache of at most 64.0 GB" in told
+    assert "own/privacy: kept until you delete it" in told
+    assert "2.0 MB in .testnet/nodes/*/data/chain: at each node, blocks for 24 hours" in told
+    assert (told.count("file system is memory"), "aios-other" in told) == (1, False)
+    usage = shutil.disk_usage(tmp_path)._replace(free=10**8)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
+    told = survey("--config", ".testnet/nodes/node-1/config.toml")
+    assert ("node-1/data/chain" in told, "node-0" in told) == (True, False)
+    assert "'warning', 'detail': 'only 100.0 MB are free" in told
 
 
 def test_a_healthy_node_is_found_healthy(

@@ -80,7 +80,7 @@ def test_missing_abilities_are_told(tmp_path, monkeypatch):
     assert "compute.bases" in unscored.remedy
     assert codes(abilities.check_registration(bytes(20), b"a", b"b")) == ["peer_key_wrong"]
     usage = shutil.disk_usage(tmp_path)._replace(free=1 << 20)
-    monkeypatch.setattr(abilities.shutil, "disk_usage", lambda _: usage)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
     assert codes(abilities.check_space(tmp_path)) == ["disk_low"]
 
 

@@ -17,7 +17,7 @@ from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.registry import read_asked
 from compute.studies.reports.blocks import LinePlot, PlotLine
 from compute.studies.reports.plots import draw_lines
-from compute.verify.study import read_study, read_study_key, verify_study
+from compute.verify.study import prove_study_again, read_study, read_study_key, verify_study
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.sdk import Client
@@ -25,6 +25,7 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.studies import SignResult, StudyKind, StudyStatus
 from p2p_aios.units import AIOS
 from tests.ledger.studies.sites import OFFER
+from tests.node.pruning import prune_all
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, PEER, WORKER, make_blocks
 from tests.studies.test_protocol import SALT, advance, agree, members_of, request
@@ -94,6 +95,22 @@ def test_it_says_what_it_has_checked(saved, folder):
     assert (whole.differences, whole.trusts) == ((), "checkpoint")
     assert whole.steps == len(read_study(folder).steps) - 1 > 2
     assert verify_study(folder, replace(saved["checkpoint"], chain_id=SALT)).differences
+
+
+async def test_it_is_verified_and_proven_again_after_its_blocks_are_pruned(tmp_path):
+    async with serving() as served, Client(served.url) as client:
+        solo, folder = served.backend, tmp_path / "odds"
+        offer = replace(OFFER, kinds=(ALGORITHM.kind,), submitters=(ALICE.address,))
+        await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
+        await solo.act(*((site, offer) for site in SITES))
+        key = await conduct(solo, client, folder)
+        await prune_all(solo)
+        trusted = replace(await client.checkpoint(), is_lasting=True)  # The chain's clock is old.
+        saved = read_study(folder)
+        async with Client(served.url, checked=trusted) as light:
+            proofs = await prove_study_again(light, saved.record.id)
+    assert evidence.check_study(proofs, saved.record.id).steps == saved.steps
+    assert verify_study(folder, trusted, key=key).differences == ()
 
 
 def test_a_fault_of_this_program_is_not_blamed_on_the_sites(folder, monkeypatch):

@@ -13,7 +13,8 @@ from p2p_aios.cli.bench.commands import BENCHES
 from p2p_aios.cli.main import main
 from p2p_aios.cli.worker.commands import app as worker_app
 from p2p_aios.errors import Corrupt
-from testnet.ensemble.logs import bound_log, follow, size_of, tail
+from p2p_aios.system.disk import bound_log
+from testnet.ensemble.logs import follow, size_of, tail
 from testnet.ensemble.roster import WORKER, stages_of
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, chain_id_of, layout_at, read_plan
@@ -203,21 +204,6 @@ def test_a_damaged_genesis_has_its_code(tmp_path: Path) -> None:
         with pytest.raises(Corrupt) as refusal:
             chain_id_of(layout)
         assert refusal.value.code == "testnet_genesis_corrupt"
-
-
-def test_a_log_that_grew_too_large_moves_aside(tmp_path: Path) -> None:
-    log = tmp_path / "node.log"
-    bound_log(log, 10)
-    log.write_text("0123456789")
-    bound_log(log, 10)
-    assert log.read_text() == "0123456789"
-    with open(log, "a") as writer:
-        writer.write("x")
-        writer.flush()
-        bound_log(log, 10)
-        writer.write("after")
-    assert log.with_name("node.log.1").read_text() == "0123456789x"
-    assert log.read_text() == "after"
 
 
 def test_the_tail_of_no_log_is_empty(tmp_path: Path) -> None:

@@ -40,6 +40,11 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Layout:
     return layout
 
 
+def test_its_nodes_keep_blocks_for_a_day(made: Layout) -> None:
+    files = made.root.glob("nodes/*/config.toml")
+    assert [load_config(file).store.keep_history_days for file in files] == [1] * 4
+
+
 def test_the_plan_reads_back_as_it_was_made(made: Layout) -> None:
     plan = read_plan(made)
     assert plan.service_names() == (

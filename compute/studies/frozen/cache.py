@@ -1,6 +1,7 @@
 """Keeps what an encoder has made of an image or a text, by the hash of its content.
 
-It only saves time, so a cache that is damaged, or cannot be written, stops no study.
+It only saves time, so a cache that is damaged, or cannot be written, stops no study. After each
+use, the files of the least recently used encoders go until the folder is within its bound.
 """
 
 import logging
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
+from p2p_aios.system.disk import EMBEDDING_BYTES_MAX, trim_cache
 
 FOLDER: Final = "embeddings"
 """In $AIOS_HOME."""
@@ -64,6 +66,7 @@ class EmbeddingCache:
     def close(self) -> None:
         if self._database is not None:
             self._database.close()
+            trim_cache(self._path.parent.glob("*.sqlite"), EMBEDDING_BYTES_MAX)
         self._database = None
 
     def _give_up(self, fault: Exception) -> None:

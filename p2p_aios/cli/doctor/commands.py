@@ -34,15 +34,20 @@ def doctor(
     node needs. With --config, it then connects to the peers, and compares their peer ids and
     chains. It returns status 1 if something does not work.
 
+    At the end it lists what takes the disk, with sizes and bounds: your home folder of AIOS, the
+    caches, the node of --config or the testnet in .testnet, and the temporary folders of Ray.
+
     \b
     aios doctor
     aios doctor --config mynode/node.toml
     """
+    from p2p_aios.cli.doctor.space import survey_space
     from p2p_aios.node.doctor.examination import NodeReach, examine
 
     session = current()
     reach = NodeReach(session.rpc, session.token, session.find_signer, session.ca_file, ask)
     findings = list(examine(session.folder, session.key, config, reach))
+    findings += survey_space(session.folder, config)
     if current().is_json:
         emit_json([asdict(finding) for finding in findings])
     else:

@@ -1,6 +1,5 @@
 """What a node cannot do although it should. None of this keeps it from following the chain yet."""
 
-import shutil
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -10,6 +9,7 @@ from p2p_aios.network.identity import format_peer
 from p2p_aios.network.scopes import split_address
 from p2p_aios.node.diagnosis.problems import name_some
 from p2p_aios.system.addresses import describe_gone, is_address_gone
+from p2p_aios.system.disk import find_low_space
 from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.views import NodeProblem
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from p2p_aios.ledger.activation.queries import ChaptersView
     from p2p_aios.node.config import NodeConfig
 
-FREE_BYTES_LOW: Final = 1 << 30
 UNSCORED: Final = {
     "module_not_allowed": "if you trust the module that its log names, add it to compute.modules",
     "base_not_allowed": "if you want such tasks, add the model that its log names to compute.bases",
@@ -128,11 +127,7 @@ def check_addresses(config: "NodeConfig") -> Iterator[NodeProblem]:
 
 
 def check_space(data: Path) -> Iterator[NodeProblem]:
-    try:
-        free = shutil.disk_usage(data).free
-    except OSError:  # the store tells of a disk that is gone
-        return
-    if free < FREE_BYTES_LOW:
+    if (free := find_low_space(data)) is not None:
         yield NodeProblem(
             "disk_low",
             f"only {free >> 20} MiB are free on the disk of the data folder",

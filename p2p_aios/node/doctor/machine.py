@@ -94,8 +94,8 @@ def check_disk(folder: Path) -> Finding:
     if free >= FREE_BYTES_GOOD:
         return Finding("disk", "ok", detail)
     remedy = (
-        "free some space, move `data` to another disk, or lower keep_blocks, blob_quota_bytes or "
-        "round_quota_bytes"
+        "free some space: the lines `space` say what takes it; for a node, move `data` to another "
+        "disk, or lower keep_history_days, keep_blocks, blob_quota_bytes or round_quota_bytes"
     )
     return Finding("disk", "fault" if free < FREE_BYTES_LEAST else "warning", detail, remedy)
 

@@ -28,6 +28,7 @@ from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.node.supervision import Supervisor
 from p2p_aios.node.work.gateway_child import Child, encode_call, exchange, start_child
 from p2p_aios.system.children import python_command
+from p2p_aios.system.disk import bound_log
 from p2p_aios.types.gateway import (
     Answer,
     Answered,
@@ -44,6 +45,8 @@ from p2p_aios.units import Address, Cid
 
 GATEWAY_LOG: Final = "gateway.log"
 """In the data folder of the node."""
+LOG_CHECK_S: Final = 60.0
+"""Time between two checks of its size."""
 CALL_S: Final = 60.0
 """Time for one call, unless the caller sets another."""
 IN_FLIGHT_MAX: Final = 64
@@ -185,7 +188,14 @@ class Gateway:
 
     async def supervise(self) -> None:
         """Run children one after the other, for ever; `open_gateway` does this."""
-        await self._supervisor.run()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._bound_log)
+            await self._supervisor.run()
+
+    async def _bound_log(self) -> None:
+        while self._config is not None:
+            await trio.sleep(LOG_CHECK_S)
+            await trio.to_thread.run_sync(bound_log, self._config.log_file)
 
     async def _start(self) -> trio.Process:
         config = self._config

@@ -1,6 +1,7 @@
 """Stored machine code is only used if it is whole and belongs to today's sources."""
 
 import fcntl
+import os
 import subprocess
 import sys
 from contextlib import suppress
@@ -38,6 +39,15 @@ def test_code_that_is_stale_damaged_or_not_storable_is_compiled_again(tmp_path, 
     path.unlink()
     path.mkdir()
     assert [is_loaded(), is_loaded()] == [False, False]
+
+
+def test_the_code_of_earlier_releases_gives_way(tmp_path, monkeypatch):
+    monkeypatch.setattr(numba.config, "CACHE_DIR", str(tmp_path))
+    monkeypatch.setattr(compiling, "KERNEL_BYTES_MAX", 10**6)
+    earlier = compiling.find_code_folder(double) / "earlier.nbc"
+    earlier.write_bytes(os.urandom(10**6))
+    os.utime(earlier, (1, 1))
+    assert [is_loaded(), is_loaded(), earlier.exists()] == [False, True, False]
 
 
 def test_a_listener_hears_only_of_code_that_is_not_stored(tmp_path, monkeypatch):

@@ -1,10 +1,14 @@
 """`aios verify model`: from a trained model back to its data. A forged step is found."""
 
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
+import trio
 from rich.console import Console
 
+from compute.sdk.models import export_model
+from compute.verify.api import prove_model_again, verify_folder, verify_settled_round
 from compute.verify.lineage import draw_trace, trace_model
 from p2p_aios.ledger.datasets.queries import get_lineage
 from p2p_aios.ledger.learning.models import get_model
@@ -22,6 +26,7 @@ from p2p_aios.types.datasets import (
 from p2p_aios.types.learning import CancelTask
 from p2p_aios.units import ZERO_HASH, Hash
 from tests.compute.lesson import CAST, SPEC, Lesson, honest, open_lesson, teach
+from tests.node.pruning import prune_all
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE
 
@@ -92,3 +97,24 @@ async def test_the_record_of_a_model_is_compared_with_its_rounds(backend: Solo) 
             ["model record", "best weights"],
             ["model record", "metrics"],
         ]
+
+
+async def test_a_model_is_verified_after_its_blocks_are_pruned(
+    backend: Solo, tmp_path: Path
+) -> None:
+    async with serving(backend=backend) as served, Client(served.url) as client:
+        table = await register(backend, client, "table")
+        task = await open_lesson(backend, DataUse((table,), Purpose.RESEARCH))
+        await teach(backend, task, Lesson(), (honest,) * len(CAST))
+        await backend.act((ALICE, CancelTask(task)))
+        await backend.finalize()
+        await export_model(client, task, tmp_path / "model")
+        await prune_all(backend)
+        trusted = replace(await client.checkpoint(), is_lasting=True)  # The chain's clock is old.
+        async with Client(served.url, checked=trusted) as light:
+            trace = await trace_model(light, task)
+            assert (trace.differences, trace.rounds, len(trace.datasets)) == ((), 1, 1)
+            assert not (await verify_settled_round(light, task, 0)).differences
+            assert (await prove_model_again(light, task)).records
+    found = await trio.to_thread.run_sync(verify_folder, tmp_path / "model", trusted)
+    assert found.differences == ()
