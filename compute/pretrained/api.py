@@ -18,7 +18,13 @@ from compute.pretrained.brought.packing import name_in_outputs, pack_folder
 from compute.pretrained.brought.unpacking import unpack_folder
 from compute.pretrained.call_dialects import GEMMA_QUOTE, Dialect
 from compute.pretrained.call_syntax import CallSyntax
-from compute.pretrained.config import FAMILIES, PREPROCESSOR, read_settings, write_config
+from compute.pretrained.config import (
+    FAMILIES,
+    PREPROCESSOR,
+    read_config,
+    read_settings,
+    write_config,
+)
 from compute.pretrained.embedding import (
     embedding_rule,
     find_decoder_rule,

@@ -2,8 +2,9 @@
 
 import json
 import re
-from dataclasses import replace
+from dataclasses import asdict, replace
 from io import BytesIO
+from pathlib import Path
 
 import pytest
 from matplotlib.image import imread
@@ -18,7 +19,7 @@ from testnet.lab.qa.isolation import require_namespaces
 from testnet.lab.qa.logs import LoggedBlock, final_per_s, find_forks, read_blocks, read_echoes
 from testnet.lab.qa.plots import draw_plots
 from testnet.lab.qa.report import meets_target, write_page
-from testnet.lab.qa.results import TrialFindings
+from testnet.lab.qa.results import INTERIM, TrialFindings
 from testnet.lab.qa.speed import check_overload, saturation_of
 from testnet.lab.qa.story import score_predictions
 
@@ -186,10 +187,32 @@ def test_a_campaign_continues_and_repeats_only_what_is_named(started, tmp_path) 
 
     everything = Campaign(tmp_path, (), 5)
     assert run(replace(everything, scenarios=["delay", "delay-20"])) == ["delay-20", "delay-100"]
-    assert set(TRIALS) - set(run(everything)) == {"delay-20", "delay-100", "upgrade"}
+    assert set(TRIALS) - set(run(everything)) == {"delay-20", "delay-100", "upgrade", "soak"}
     assert run(everything) == []
     assert run(replace(everything, scenarios=["story"])) == ["story"]
-    assert len(run(replace(everything, seconds=6))) == len(TRIALS) - 1
+    assert len(run(replace(everything, seconds=6))) == len(TRIALS) - 2
+
+
+@pytest.mark.usefixtures("started")
+@pytest.mark.parametrize(("seconds", "lengths"), [(10, [10, 120]), (7200, [120, 7200])])
+def test_only_the_soak_is_long(tmp_path, seconds, lengths) -> None:
+    results = run_campaign(Campaign(tmp_path, ["partition", "soak"], seconds), lambda _: None)
+    assert [result.seconds for result in results] == lengths
+
+
+@pytest.mark.usefixtures("started")
+def test_an_interrupted_trial_leaves_a_report_of_what_it_has_kept(tmp_path, monkeypatch) -> None:
+    def interrupt(order, _tell):
+        found = TrialFindings(order.trial, order.seconds, {"no program ends": "bob has"})
+        Path(order.logs, INTERIM).write_text(json.dumps(asdict(found)))
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(campaign, "run_isolated", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        run_campaign(Campaign(tmp_path, ["soak"], 200), lambda _: None)
+    page = (tmp_path / "qa.md").read_text()
+    assert "*no program ends*: `bob has`" in page
+    assert "*the trial reaches its end*: `it was interrupted`" in page
 
 
 @pytest.mark.usefixtures("started")
@@ -219,7 +242,7 @@ def test_without_squid_the_other_scenarios_run(started, tmp_path, monkeypatch) -
     told = []
     run_campaign(Campaign(tmp_path, (), 5), told.append)
     assert "private is left out: squid is not installed" in told[0]
-    assert set(TRIALS) - set(started) == {"private", "upgrade"}
+    assert set(TRIALS) - set(started) == {"private", "upgrade", "soak"}
 
 
 def test_wrong_orders_are_refused_before_anything_is_written(tmp_path) -> None:

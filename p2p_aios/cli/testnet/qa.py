@@ -20,7 +20,8 @@ def qa(
         typer.Argument(
             metavar="[SCENARIO]...",
             help="throughput, finality, delay, loss, partition, kills, wipe, story, workers, "
-            "confidential, private or upgrade. Default: all that have no result in the folder yet.",
+            "confidential, private, upgrade or soak. Default: all but soak that have no result in "
+            "the folder yet.",
         ),
     ] = None,
     out: Annotated[
@@ -30,8 +31,9 @@ def qa(
         int,
         typer.Option(
             min=2,
-            max=120,
-            help="Length of a measurement, or of a partition. Below 10, `confidential` is small.",
+            max=86_400,
+            help="Length of a measurement or a partition, which is at most 120, or of the soak, "
+            "which is at least 120. Below 10, `confidential` is small.",
         ),
     ] = 10,
     release: Annotated[
@@ -46,12 +48,13 @@ def qa(
     """Test nodes under load, delay, loss, partitions and crashes, and write a report with plots.
 
     The hosts are network namespaces, without a link to the network of this machine. It needs no
-    root. All scenarios take about 35 minutes. If you interrupt it, the same command continues.
-    Status 1: a trial has failed.
+    root. The default scenarios take about 35 minutes. If you interrupt it, the same command
+    continues. Status 1: a trial has failed.
 
     \b
     aios testnet qa
     aios testnet qa partition kills --seconds 5
+    aios testnet qa soak --seconds 7200
     """
     from testnet.lab.qa.api import PAGE, Campaign, meets_target, run_campaign, summary_of
 

@@ -19,7 +19,7 @@ from p2p_aios.system.refusal import tell_refusal
 from testnet.lab.qa.catalogue import TRIALS
 from testnet.lab.qa.logs import VOTED_TWICE, find_forks, find_lines
 from testnet.lab.qa.nodes import NO_EVIDENCE
-from testnet.lab.qa.results import TrialFindings, TrialOrder
+from testnet.lab.qa.results import REACHES_END, TrialFindings, TrialOrder
 from testnet.lab.qa.testbed import Testbed
 from testnet.lab.qa.topology import NetworkRefused
 
@@ -39,7 +39,7 @@ def run_trial(order: TrialOrder) -> TrialFindings:
     result.check("all hosts have the same blocks", find_forks(logs))
     result.check(NO_EVIDENCE, find_lines(logs, VOTED_TWICE))
     result.check("no program logs a traceback", find_lines(logs, "Traceback (most recent"))
-    result.check("the trial reaches its end", stopped)
+    result.check(REACHES_END, stopped)
     return result
 
 

@@ -1,5 +1,6 @@
 """Runs trials one after the other, keeps their results, and writes the report after each."""
 
+import json
 import os
 import shutil
 import time
@@ -16,18 +17,20 @@ import testnet
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import replace_file, try_lock
 from testnet.lab.bench.machine import describe_machine
-from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, WITH_MODEL, WITH_RELEASE, WITH_SQUID
+from testnet.lab.qa.catalogue import SCENARIOS, SOAK, TRIALS, WITH_MODEL, WITH_RELEASE, WITH_SQUID
 from testnet.lab.qa.isolation import require_namespaces, run_isolated
 from testnet.lab.qa.plots import draw_plots
 from testnet.lab.qa.proxy import SQUID
 from testnet.lab.qa.report import write_page
-from testnet.lab.qa.results import TrialFindings, TrialOrder
+from testnet.lab.qa.results import INTERIM, REACHES_END, TrialFindings, TrialOrder
 from testnet.lab.qa.workers import fetch_encoder
 from testnet.lab.resuming import ResultFile, sources_of
 
 PAGE: Final = "qa.md"
 RESULTS: Final = "qa-results.jsonl"
 LOGS: Final = "qa-logs"
+PHASE_S_MAX: Final = 120
+"""Longest measurement or partition. The soak is at least so long."""
 NO_SQUID: Final = "squid is not installed; on Debian or Ubuntu: sudo apt-get install squid"
 
 
@@ -73,8 +76,18 @@ def run_campaign(campaign: Campaign, tell: Callable[[str], None]) -> list[TrialF
                 tell(f"the scenario {trial} is left out: {fault.message}")
             models = ""
         for number, trial in enumerate(due, 1):
-            order = TrialOrder(trial, campaign.seconds, str(out / LOGS / trial), release, models)
-            kept[trial] = _run(order, f"{number}/{len(due)} {trial}", tell)
+            seconds = _seconds_of(trial, campaign.seconds)
+            order = TrialOrder(trial, seconds, str(out / LOGS / trial), release, models)
+            machine = describe_machine() | {"day": str(date.today())}
+            try:
+                kept[trial] = _run(order, f"{number}/{len(due)} {trial}", tell)
+            except (KeyboardInterrupt, Unavailable):
+                if interim := _read_interim(order):
+                    interim.machine = machine
+                    _write_report(out, _in_order(kept | {trial: interim}))
+                    tell(f"the report so far is {out / PAGE}")
+                raise
+            kept[trial].machine = machine
             file.add(trial, asdict(kept[trial]))
             _write_report(out, _in_order(kept))
         if not due:
@@ -107,12 +120,18 @@ def _check_release(folder: Path | None, *, is_needed: bool) -> str | None:
 
 
 def _is_due(trial: str, result: TrialFindings | None, campaign: Campaign) -> bool:
+    if trial == SOAK:
+        return False
     if trial == WITH_RELEASE:
         if campaign.release is None:
             return False
         if result is not None and result.figures["release"] != campaign.release.resolve().name:
             return True
-    return result is None or result.seconds != campaign.seconds
+    return result is None or result.seconds != _seconds_of(trial, campaign.seconds)
+
+
+def _seconds_of(trial: str, seconds: float) -> float:
+    return max(seconds, PHASE_S_MAX) if trial == SOAK else min(seconds, PHASE_S_MAX)
 
 
 @contextmanager
@@ -130,10 +149,20 @@ def _locked(out: Path) -> Iterator[None]:
 def _run(order: TrialOrder, title: str, tell: Callable[[str], None]) -> TrialFindings:
     shutil.rmtree(order.logs, ignore_errors=True)
     Path(order.logs).mkdir(parents=True)
-    machine, begun_s = describe_machine() | {"day": str(date.today())}, time.monotonic()
+    begun_s = time.monotonic()
     result = run_isolated(order, lambda step: tell(f"{title}: {step}"))
-    result.machine, result.took_s = machine, round(time.monotonic() - begun_s)
+    result.took_s = round(time.monotonic() - begun_s)
     tell(f"{title}: {'passed' if result.has_passed else 'FAILED'} after {result.took_s} s")
+    return result
+
+
+def _read_interim(order: TrialOrder) -> TrialFindings | None:
+    """Read what an interrupted trial has found, if it has kept anything."""
+    file = Path(order.logs) / INTERIM
+    if not file.exists():
+        return None
+    result = TrialFindings(**json.loads(file.read_bytes()))
+    result.check(REACHES_END, ["it was interrupted"])
     return result
 
 

@@ -8,6 +8,7 @@ from testnet.lab.qa.clinics import tell_clinics
 from testnet.lab.qa.confidential import tell_confidential
 from testnet.lab.qa.faults import kills, partition, wipe
 from testnet.lab.qa.results import TrialFindings
+from testnet.lab.qa.soak.story import run_soak
 from testnet.lab.qa.speed import measure_finality, measure_throughput
 from testnet.lab.qa.story import tell_story
 from testnet.lab.qa.testbed import Testbed
@@ -19,6 +20,8 @@ TrialRun = Callable[[Testbed], Awaitable[None]]
 WITH_RELEASE: Final = "upgrade"
 """The scenario, and its trial, that needs an earlier release."""
 WITH_SQUID: Final = "private"
+SOAK: Final = "soak"
+"""The scenario, and its trial, that runs only if it is named."""
 WITH_MODEL: Final = ("workers", "confidential")
 SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
     "throughput": {"throughput": measure_throughput},
@@ -41,6 +44,7 @@ SCENARIOS: Final[Mapping[str, Mapping[str, TrialRun]]] = {
     "confidential": {"confidential": tell_confidential},
     WITH_SQUID: {WITH_SQUID: tell_clinics},
     WITH_RELEASE: {WITH_RELEASE: upgrade_release},
+    SOAK: {SOAK: run_soak},
 }
 TRIALS: Final = {name: run for trials in SCENARIOS.values() for name, run in trials.items()}
 

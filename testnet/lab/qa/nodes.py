@@ -12,6 +12,7 @@ import tomlkit
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.registry.records import VALIDATORS
 from p2p_aios.node.identity import load_genesis
+from p2p_aios.params import Params
 from p2p_aios.sdk import Client
 from p2p_aios.system.children import PYTHON, child_environment
 from p2p_aios.types.genesis import Genesis
@@ -77,10 +78,11 @@ def make_fleet(
     funds: tuple[tuple[Address, Amount], ...],
     preset: str,
     release: Path | None,
+    params: Params | None = None,
 ) -> Fleet:
     """The nodes of a testnet, each moved to a host of its own. They are not started yet.
 
-    release: makes and runs them in place of this program.
+    release: makes and runs them in place of this program. params: replace those of the preset.
     """
     layout = layout_at(testbed.work / "net")
     wish: dict[str, Any] = {
@@ -90,6 +92,8 @@ def make_fleet(
         "has_ray": False,
         "funds": funds,
     }
+    if params is not None:
+        wish["params"] = params
     plan = _create_with(release, layout, wish) if release else create(layout, Wish(**wish))
     hosts = [testbed.topology.add_host(node.name) for node in plan.nodes]
     urls = [f"http://{host.control_ip}:{RPC_PORT}" for host in hosts]

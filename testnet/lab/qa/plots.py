@@ -10,8 +10,9 @@ from matplotlib import rc_context
 from matplotlib.figure import Figure
 
 from p2p_aios.system.pictures import INK, STYLE, encode_figure
-from testnet.lab.qa.catalogue import results_of
+from testnet.lab.qa.catalogue import SOAK, results_of
 from testnet.lab.qa.results import TrialFindings
+from testnet.lab.qa.soak.plots import draw_soak
 from testnet.lab.qa.speed import DELAYS_TO_FINALITY, MARGIN_MS, bound_ms
 
 WIDTH_INCHES: Final = 8.0
@@ -36,6 +37,8 @@ def draw_plots(results: Sequence[TrialFindings]) -> dict[str, bytes]:
             measured = [r for r in results_of(scenario, results) if r.series.get("finality_ms")]
             if measured:
                 figures[scenario] = _distributions(measured)
+        for result in results_of(SOAK, results):
+            figures |= draw_soak(result)
         return {plot_file(name): encode_figure(f, "png", DPI) for name, f in figures.items()}
 
 

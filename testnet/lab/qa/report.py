@@ -9,10 +9,12 @@ from typing import Any, Final
 from compute.export import markup
 from p2p_aios.system.terminal import escape
 from testnet.lab.qa import faults, market, speed, workers
-from testnet.lab.qa.catalogue import SCENARIOS, TRIALS, results_of
+from testnet.lab.qa.catalogue import SCENARIOS, SOAK, TRIALS, results_of
 from testnet.lab.qa.load import ACCOUNTS
 from testnet.lab.qa.plots import condition_of, plot_file
 from testnet.lab.qa.results import TrialFindings
+from testnet.lab.qa.soak import report as soak
+from testnet.lab.qa.soak.plots import PLOTS
 
 LIBRARIES: Final = ("libp2p", "trio", "lmdb")
 TEXT_COLUMNS: Final = 110
@@ -71,6 +73,7 @@ _INTRODUCTIONS: Final = {
     "upgrade": f"""An earlier release makes a chain, and runs its four validators. While they get
         {faults.LOAD_PER_S} transfers a second, this program replaces one after the other. Then
         they vote for the newest chapters, with `aios chapter upgrade`.""",
+    SOAK: soak.INTRODUCTION,
 }
 
 
@@ -82,6 +85,9 @@ def write_page(results: Sequence[TrialFindings], plots: Collection[str]) -> str:
         if own := results_of(scenario, results):
             parts += [f"## {scenario.capitalize()}", _wrap(_INTRODUCTIONS[scenario])]
             names = dict.fromkeys([scenario, *(result.trial for result in own)])
+            if scenario == SOAK:
+                parts += soak.write_findings(own[0])
+                names |= dict.fromkeys(PLOTS)
             parts += [f"![Plot of {n}]({plot_file(n)})" for n in names if plot_file(n) in plots]
             parts += [*_tables(own), _wrap(_invariants(own))]
     return "\n\n".join(parts) + "\n"
@@ -101,6 +107,8 @@ def summary_of(result: TrialFindings) -> str:
     if "held_bytes" in figures:
         held, rows = (_number(figures[name] / 1e6) for name in ("held_bytes", "rows_bytes"))
         return f"a node holds at most {held} of {rows} MB"
+    if "soaked_s" in figures:
+        return soak.summarize(result)
     if "accuracy" in figures:
         return f"accuracy {figures['accuracy']:.1%}"
     return ""

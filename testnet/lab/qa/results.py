@@ -5,13 +5,16 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 VIOLATIONS_SHOWN: Final = 3
+INTERIM: Final = "findings.json"
+"""Among the logs of a long trial: what it has found so far."""
+REACHES_END: Final = "the trial reaches its end"
 
 
 @dataclass(frozen=True, slots=True)
 class TrialOrder:
     trial: str
     seconds: float
-    """Length of one phase of the measurement."""
+    """Length of one phase of the measurement, or of the soak."""
     logs: str
     """Folder for the logs. It stays."""
     release: str | None = None

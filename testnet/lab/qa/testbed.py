@@ -1,11 +1,13 @@
 """What a trial works with: hosts, programs on them, a clock, and its result."""
 
+import json
 import os
 import signal
 import subprocess
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import fields
 from pathlib import Path
 from typing import Final
 
@@ -13,9 +15,10 @@ import trio
 
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.system.children import child_environment
+from p2p_aios.system.files import replace_file
 from testnet.ensemble.logs import tail
 from testnet.lab.qa.logs import read_echoes
-from testnet.lab.qa.results import TrialFindings, TrialOrder
+from testnet.lab.qa.results import INTERIM, TrialFindings, TrialOrder
 from testnet.lab.qa.topology import Topology, VirtualHost
 
 PATIENCE_S: Final = 180.0
@@ -44,6 +47,10 @@ class HostProcess:
     def status(self) -> int | None:
         """Its exit status, if it has ended without being told to."""
         return None if self._child is None else self._child.poll()
+
+    @property
+    def is_running(self) -> bool:
+        return self._child is not None and self._child.poll() is None
 
     def start(self) -> None:
         variables = {"HOME": str(self.folder), **self.variables}
@@ -78,8 +85,11 @@ class HostProcess:
         finally:
             os.kill(self.pid, signal.SIGCONT)
 
-    def output(self) -> str:
-        return self.log.read_text(errors="replace")
+    def output(self, start: int = 0) -> str:
+        """Read its log from this byte on."""
+        with self.log.open("rb") as log:
+            log.seek(start)
+            return log.read().decode(errors="replace")
 
 
 class Testbed:
@@ -103,6 +113,16 @@ class Testbed:
         self.tell(event)
         self.result.add("events", [round(now_s - self.begun_s, 2), event])
         return now_s
+
+    def violate(self, invariant: str, how: str) -> None:
+        """Record a violation, and tell it at once."""
+        self.tell(f'{time.strftime("%T")} violation of "{invariant}": {how}')
+        self.result.check(invariant, [how])
+
+    def keep_interim(self) -> None:
+        """Write the findings so far, from which a report is made if the trial is interrupted."""
+        findings = {field.name: getattr(self.result, field.name) for field in fields(self.result)}
+        replace_file(Path(self.order.logs) / INTERIM, json.dumps(findings).encode(), 0o644)
 
     async def take_steps(self, *steps: Callable[[], Awaitable[str]]) -> None:
         """The report gets the name of each, and the outcome that it returns."""
@@ -129,13 +149,15 @@ class Testbed:
         )
         return read_echoes(ended.stdout.decode())[0]
 
-    async def until(self, what: str, is_true: Callable[[], Awaitable[bool]]) -> None:
+    async def until(
+        self, what: str, is_true: Callable[[], Awaitable[bool]], patience_s: float = PATIENCE_S
+    ) -> None:
         """Wait for it. A node that does not answer is asked again.
 
         Raises Unavailable: `testnet_slow`, or `testnet_failed` if a service has ended.
         """
         last = ""
-        with trio.move_on_after(PATIENCE_S):
+        with trio.move_on_after(patience_s):
             while True:
                 self.require_services()
                 try:
@@ -144,13 +166,15 @@ class Testbed:
                 except AiosError as fault:
                     last = f" (last error: {fault})"
                 await trio.sleep(POLL_S)
-        raise Unavailable("testnet_slow", f"waited {PATIENCE_S:.0f} s until {what}{last}")
+        raise Unavailable("testnet_slow", f"waited {patience_s:.0f} s until {what}{last}")
 
-    async def until_logged(self, process: HostProcess, words: str) -> None:
+    async def until_logged(
+        self, process: HostProcess, words: str, patience_s: float = PATIENCE_S
+    ) -> None:
         async def is_logged() -> bool:
             return words in process.output()
 
-        await self.until(f"{process.host.name} logs {words!r}", is_logged)
+        await self.until(f"{process.host.name} logs {words!r}", is_logged, patience_s)
 
     def require_services(self) -> None:
         """Raises Unavailable(`testnet_failed`) if one has ended by itself."""

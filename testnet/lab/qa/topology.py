@@ -75,6 +75,7 @@ class Topology:
         self._public: list[VirtualHost] = []
         self._at_home: list[VirtualHost] = []
         self._nat: VirtualHost | None = None
+        self._renumbered = Counter[str]()
         folder.mkdir()
         _ip(None, "link set lo up")
         _run(None, "sh", "-c", FORWARD)
@@ -161,6 +162,17 @@ class Topology:
         """Call it once. Only the trial's mount namespace sees this /etc/hosts."""
         (file := self._folder / "hosts").write_text(f"127.0.0.1 localhost\n{host.ip} {name}\n")
         _run(None, "mount", "--no-mtab", "--bind", str(file), "/etc/hosts")
+
+    def renumber(self, host: VirtualHost) -> None:
+        """Give a public host another address, as DHCP may. `host.ip` stays its first one."""
+        self._renumbered[host.name] += 1
+        network, number = host.ip.rpartition(".")[0], 2 + self._renumbered[host.name] % 250
+        _ip(
+            host,
+            "address flush dev eth0",
+            f"address add {network}.{number}/24 dev eth0",
+            f"route replace default via {network}.1",
+        )
 
     def heal(self) -> None:
         self._replace("partition")
