@@ -1,4 +1,4 @@
-"""Admission control: a node takes no more transactions from clients than the chain finalizes.
+"""Admission control: a node takes no more transactions than the chain finalizes.
 
 To receive a transaction costs every node more than to execute it. So a node that took all that is
 offered would have no time left for blocks, long before its mempool is full.
@@ -7,7 +7,8 @@ The *backlog* is the new transactions of this node's clients that are not final 
 large as the number of them that became final in the last few block intervals. So it grows while
 finality is quick, and shrinks when it is slow, like the window of TCP. With a full backlog, the
 node is overloaded. It then refuses ordinary transactions before it checks their signatures.
-Transactions from gossip do not count: they are in the backlog of the node that has taken them.
+Transactions from gossip have a second backlog with the same rules (`intake`). So a flood from peers
+does not close a node to its clients, and one from clients does not close it to its peers.
 
 A flood must not lock others out. So an overloaded node still takes what pays more than the flood,
 what is free or prepaid, and what is lost if it is late, such as the results of work.
@@ -20,7 +21,7 @@ from typing import Final
 from p2p_aios.errors import AiosError, Trait, Unavailable
 from p2p_aios.mempool.entrance import replacement_fee
 from p2p_aios.types.transaction import CheckedTransaction, encoded_fee_and_tag
-from p2p_aios.units import Hash, Height, format_amount
+from p2p_aios.units import Amount, Hash, Height, format_amount
 
 COUNT_MIN: Final = 300
 """The backlog may always be so large, also after a time without transactions."""
@@ -45,7 +46,7 @@ class Backlog:
         """For each recent final block, its timestamp, and how many of the backlog it has."""
 
     def add(self, transaction: CheckedTransaction, height: Height) -> None:
-        """Count a transaction of a client that the mempool has taken."""
+        """Count a transaction that the mempool has taken."""
         if transaction.body.fee > 0:
             self._waiting[transaction.id] = height
             self._fees.append(transaction.body.fee)
@@ -65,12 +66,21 @@ class Backlog:
             if height - arrived < NEW_BLOCKS and is_waiting(id)
         }
 
+    def room(self) -> int:
+        """How many more transactions may wait. Zero or less if the node is overloaded."""
+        finalized = sum(transactions for _, transactions in self._blocks)
+        return max(COUNT_MIN, finalized) - len(self._waiting)
+
+    def least_fee(self) -> Amount:
+        """The fee that pays more than the flood. Before the first transaction, any fee does."""
+        fees = sorted(self._fees)
+        return replacement_fee(fees[len(fees) // 2] if fees else 0)
+
     def overload(self) -> Unavailable | None:
         """The refusal for ordinary transactions. None if there is room."""
-        finalized = sum(transactions for _, transactions in self._blocks)
-        if len(self._waiting) < max(COUNT_MIN, finalized):
+        if self.room() > 0:
             return None
-        least = replacement_fee(sorted(self._fees)[len(self._fees) // 2])
+        least = self.least_fee()
         return Unavailable(
             "overloaded",
             "the chain gets more transactions than it can finalize; "
@@ -89,8 +99,8 @@ def is_overload(error: AiosError) -> bool:
     return error.has(Trait.AGAIN) and "least" in error.details
 
 
-def is_ordinary(raw: bytes, overload: AiosError, urgent_tags: Container[int]) -> bool:
-    """Whether `overload` applies to a transaction. This is quick, because it decodes nothing.
+def is_ordinary(raw: bytes, least_fee: int, urgent_tags: Container[int]) -> bool:
+    """Whether an overload applies to a transaction. This is quick, because it decodes nothing.
 
     urgent_tags: those of the actions that are lost if they are late.
     """
@@ -98,4 +108,4 @@ def is_ordinary(raw: bytes, overload: AiosError, urgent_tags: Container[int]) ->
         fee, tag = encoded_fee_and_tag(raw)
     except IndexError:
         return False  # It is malformed, and its sender must learn that.
-    return 0 < fee < overload.details["least"] and tag not in urgent_tags
+    return 0 < fee < least_fee and tag not in urgent_tags

@@ -97,6 +97,14 @@ class Gossip:
             )
         await self._pubsub.publish(self._names[topic], data)
 
+    async def reconsider(self, message: GossipMessage, validate: Validate) -> None:
+        """Judge a message again that was ignored when it came, because there was no time for it.
+
+        The verdict has the same effects as a first one.
+        """
+        verdict = await self._deliver(message, validate)
+        await self._pubsub.conclude_late(message.peer, message.envelope, verdict)
+
     @property
     def dropped(self) -> int:
         """Number of dropped messages in all topics."""
@@ -109,12 +117,17 @@ class Gossip:
 
     async def _judge(self, peer: bytes, msg: Any) -> ValidationResult:
         topic = self._topics[msg.topicIDs[0]]
-        validate, messages = self._joined[topic]
-        message = GossipMessage(topic, peer, origin_of(msg), msg.data)
+        validate, _ = self._joined[topic]
+        message = GossipMessage(topic, peer, origin_of(msg), msg.data, msg.SerializeToString())
+        return await self._deliver(message, validate)
+
+    async def _deliver(self, message: GossipMessage, validate: Validate) -> ValidationResult:
+        """Give a message to the consumer of its topic if `validate` accepts it."""
+        _, messages = self._joined[message.topic]
         try:
             verdict = await validate(message)
         except Exception:  # an error in our code, so no peer is to blame
-            log.exception("validating %s gossip failed", topic)
+            log.exception("validating %s gossip failed", message.topic)
             return ValidationResult.IGNORE
         if verdict is ValidationResult.ACCEPT:
             messages.put(message)

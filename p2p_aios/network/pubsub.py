@@ -191,20 +191,29 @@ class GuardedPubsub(Pubsub):
 
     async def push_msg(self, msg_forwarder: Any, msg: Any) -> None:
         """Check a message. If it is accepted, deliver it and pass it on. Our own need no check."""
-        if msg_forwarder != self.my_id:
-            peer = msg_forwarder.to_bytes()
-            try:
-                verdict = await self._examine(peer, msg)
-            except Exception:  # an error in our check must not end the process
-                log.exception("judging a gossip message failed")
-                return
-            if verdict is ValidationResult.REJECT:
-                self._blame(peer, REJECTED, "gossip_rejected")
-            if verdict is not ValidationResult.ACCEPT:
-                return
-        else:
+        if msg_forwarder == self.my_id:
             self._mark_msg_seen(msg)
-        await self.router.publish(msg_forwarder, msg)
+            await self.router.publish(msg_forwarder, msg)
+            return
+        try:
+            verdict = await self._examine(msg_forwarder.to_bytes(), msg)
+        except Exception:  # an error in our check must not end the process
+            log.exception("judging a gossip message failed")
+            return
+        await self._conclude(msg_forwarder, msg, verdict)
+
+    async def conclude_late(self, peer: bytes, envelope: bytes, verdict: ValidationResult) -> None:
+        """Act on a new verdict about a message that was ignored when it came from `peer`."""
+        try:
+            await self._conclude(ID(peer), rpc_pb2.Message.FromString(envelope), verdict)
+        except Exception:  # libp2p has many types, and none must end the process
+            log.exception("passing on a gossip message failed")
+
+    async def _conclude(self, msg_forwarder: Any, msg: Any, verdict: ValidationResult) -> None:
+        if verdict is ValidationResult.ACCEPT:
+            await self.router.publish(msg_forwarder, msg)
+        elif verdict is ValidationResult.REJECT:
+            self._blame(msg_forwarder.to_bytes(), REJECTED, "gossip_rejected")
 
     async def _examine(self, peer: bytes, msg: Any) -> ValidationResult:
         if len(msg.topicIDs) != 1 or len(msg.data) > MESSAGE_BYTES_MAX:

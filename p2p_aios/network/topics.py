@@ -26,6 +26,8 @@ class GossipMessage:
     origin: bytes
     """The peer that created and signed the message."""
     data: bytes
+    envelope: bytes = b""
+    """The whole message as its origin signed it. `Gossip.reconsider` passes this on."""
 
 
 class ValidationResult(Enum):

@@ -192,7 +192,8 @@ class _Read(Collector):
         dropped = CounterMetricFamily(
             "aios_network_dropped", "Messages dropped because of full queues.", labels=["way"]
         )
-        dropped.add_metric(["gossip"], network.gossip.dropped)
+        deferred_dropped = self._parts.transactions.intake.dropped
+        dropped.add_metric(["gossip"], network.gossip.dropped + deferred_dropped)
         dropped.add_metric(["committee"], network.committee.dropped)
         yield dropped
         bans = network.host.penalties.bans

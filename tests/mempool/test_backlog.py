@@ -60,10 +60,10 @@ def test_transactions_that_are_stuck_do_not_close_a_node_for_long():
 
 
 def test_a_flood_locks_out_neither_a_higher_fee_nor_free_or_urgent_work():
-    overload, tags = full_backlog(fee=100).overload(), RULEBOOK.urgent_tags
-    refused = [fee for fee in (0, 1, 109, 110) if is_ordinary(signed(fee), overload, tags)]
+    least, tags = full_backlog(fee=100).least_fee(), RULEBOOK.urgent_tags
+    refused = [fee for fee in (0, 1, 109, 110) if is_ordinary(signed(fee), least, tags)]
     assert refused == [1, 109]
-    assert not is_ordinary(signed(100), overload, {Transfer.TAG})
+    assert not is_ordinary(signed(100), least, {Transfer.TAG})
     assert CommitUpdate.TAG in tags
 
 
@@ -75,9 +75,9 @@ def test_a_flood_that_pays_more_raises_the_fee():
 
 
 def test_fee_and_tag_are_read_at_any_size_and_any_bytes_are_borne():
-    chance, overload = random.Random(78), full_backlog().overload()
+    chance, least = random.Random(78), full_backlog().least_fee()
     for _ in range(300):
         fee, nonce, expires = (chance.getrandbits(chance.randint(1, 63)) for _ in range(3))
         assert encoded_fee_and_tag(signed(fee, nonce, expires)) == (fee, Transfer.TAG)
-        assert is_ordinary(chance.randbytes(chance.randrange(200)), overload, ()) in (True, False)
-    assert not is_ordinary(b"garbage", overload, ())
+        assert is_ordinary(chance.randbytes(chance.randrange(200)), least, ()) in (True, False)
+    assert not is_ordinary(b"garbage", least, ())

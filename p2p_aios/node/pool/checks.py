@@ -42,6 +42,10 @@ class SharedChecks:
         await self.check_ahead(raws, limiter)
         return tuple([self._cache.check(raw) for raw in raws])
 
+    def count_unknown(self, raws: Sequence[bytes]) -> int:
+        """How many of these transactions have not been checked yet."""
+        return sum(raw not in self._cache for raw in raws)
+
     def result(self, raw: bytes) -> CheckedTransaction:
         """As `check` for one transaction, after `check_ahead`. It lets no other task run."""
         return self._cache.check(raw)

@@ -3,7 +3,8 @@
 Transactions arrive by RPC or gossip. Each is checked once in a worker thread, and then against the
 final state. This node sends them to others in batches. A transaction can be too early for this
 node, for example a commit to a round whose first block it does not have yet. Such a transaction is
-kept for a few blocks (`early`).
+kept for a few blocks (`early`). Clients and peers each have a backlog, which limits them to what
+the chain finalizes. Beyond it, clients are refused, and the messages of peers wait (`hearing`).
 
 A sender pays only when a transaction is included. So this node sends a transaction to others only
 when it can be included, and repeats it less and less often.
@@ -27,6 +28,7 @@ from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.mempool.backlog import Backlog, is_ordinary
 from p2p_aios.mempool.checked import is_sound_unread
+from p2p_aios.mempool.intake import Intake
 from p2p_aios.mempool.mempool import AddStatus, Mempool
 from p2p_aios.mempool.outcomes import Outcomes, Renewals
 from p2p_aios.network.topics import MESSAGE_BYTES_TARGET, GossipMessage, Topic, ValidationResult
@@ -34,6 +36,7 @@ from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.chain.local_chain import Ancestry, Chain
 from p2p_aios.node.pool.checks import SharedChecks
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EarlyTransactions
+from p2p_aios.node.pool.hearing import Heard, Hearing
 from p2p_aios.params import Params
 from p2p_aios.rpc.chain.running import Submission
 from p2p_aios.types.action import Action
@@ -80,7 +83,10 @@ class TransactionPool:
         self.early = EarlyTransactions()
         self.outcomes = Outcomes()
         self._renewals = Renewals()
-        self._backlog = Backlog(chain.params.block_interval_ms)
+        self._client_backlog = Backlog(chain.params.block_interval_ms)
+        self._gossip_backlog = Backlog(chain.params.block_interval_ms)
+        self.intake = Intake[GossipMessage](self._gossip_backlog, chain.rulebook.urgent_tags)
+        self._hearing = Hearing(self.intake, self._hear_all)
         self._refused: OrderedDict[Hash, Height] = OrderedDict()
         """Refused transactions from gossip. Up to the given height, they are ignored."""
         self._hand_backs: dict[Hash, CheckedTransaction] = {}
@@ -110,10 +116,11 @@ class TransactionPool:
 
         This is the way of clients, so it can refuse with `overloaded` (`mempool.backlog`).
         """
-        overload, tags = self._backlog.overload(), self._chain.rulebook.urgent_tags
+        overload, tags = self._client_backlog.overload(), self._chain.rulebook.urgent_tags
         if overload is None:
             return await self._take_all(submissions)
-        urgent = [each for each in submissions if not is_ordinary(each.raw, overload, tags)]
+        least = overload.details["least"]
+        urgent = [each for each in submissions if not is_ordinary(each.raw, least, tags)]
         results = dict(zip(urgent, await self._take_all(urgent), strict=True))
         return [results.get(each) or overload.again() for each in submissions]
 
@@ -201,9 +208,12 @@ class TransactionPool:
         height = self._chain.tip.height
         for block in final:
             self.outcomes.settle(block.transactions)
-            self._backlog.note_block(block.block.header.timestamp_ms, block.transactions)
+            self._hearing.note_block()
         self.mempool.forget_finalized(_nonces_after(final), height)
-        self._backlog.forget(height, self.mempool.contains)
+        for backlog in (self._client_backlog, self._gossip_backlog):
+            for block in final:
+                backlog.note_block(block.block.header.timestamp_ms, block.transactions)
+            backlog.forget(height, self.mempool.contains)
         with self._chain.state() as state:
             self._drop_void_hand_backs(state)
             for held in self.early.take():
@@ -220,10 +230,11 @@ class TransactionPool:
     async def run(self) -> None:
         """Exchange transactions by gossip until cancelled."""
         async with trio.open_nursery() as nursery:
-            messages = await self._gossip.join(Topic.TRANSACTIONS, self._validate)
+            messages = await self._gossip.join(Topic.TRANSACTIONS, self._hearing.validate)
+            nursery.start_soon(self._hearing.run, self._gossip)
             nursery.start_soon(self._announce)
             async for _ in messages:
-                pass  # `_validate` has already added them
+                pass  # `_hear_all` has already added them
 
     def _drop_void_hand_backs(self, state: StateReader) -> None:
         """At once, because their workers send nothing meanwhile, and a reveal cannot wait long."""
@@ -253,15 +264,15 @@ class TransactionPool:
                 except Exception:  # libp2p has many types; `_renew` sends them again
                     log.exception("%d transactions not sent", len(raws))
 
-    async def _validate(self, message: GossipMessage) -> ValidationResult:
-        raws: Sequence[bytes] = ()
+    async def _hear_all(self, raws: Sequence[bytes], is_whole: bool) -> Heard:
+        """Handle transactions from gossip. is_whole: whether they are all of their message."""
+        await self._give_way(len(raws))
+        unknown = self._checks.count_unknown(raws)
         try:
-            raws = schema.decode_as(TransactionBatch, message.data)
-            await self._give_way(len(raws))
             transactions = await self.check(raws, self._gossip_checks)
         except Invalid as error:
             log.debug("transactions refused code=%s", error.code)
-            return await self._blame(raws)
+            return Heard(await self._blame(raws), waste=len(raws))
         worthy: list[Hash] = []
         for low in range(0, len(transactions), ADMISSIONS_MAX):
             await trio.lowlevel.checkpoint()
@@ -271,14 +282,15 @@ class TransactionPool:
                 worthy += [each.id for each in part if self._hear(state, each, until)]
         # Transactions that were waiting for one of these are sent after the next block. Most other
         # nodes did not have this gap.
-        if 2 * len(worthy) >= len(transactions):
-            return ValidationResult.ACCEPT
-        # Most of the batch is useless. Forward only the good ones, so that nobody can make all
-        # nodes check hundreds of transactions by paying for a few.
+        if is_whole and 2 * len(worthy) >= len(transactions):
+            # An honest relay passes on such a message, too. So the rest counts against nobody.
+            return Heard(ValidationResult.ACCEPT, waste=0)
+        # The rest of the message is deferred, or mostly useless. Forward only the good ones, so
+        # that nobody can make all nodes check hundreds of transactions by paying for a few.
         for id in worthy:
             self.mempool.announce(id)
             self._fresh.set()
-        return ValidationResult.IGNORE
+        return Heard(ValidationResult.IGNORE, waste=max(0, unknown - len(worthy)))
 
     async def _give_way(self, count: int) -> None:
         """Let a block go before many new transactions. If it is late, all work on it is lost."""
@@ -301,7 +313,7 @@ class TransactionPool:
         if not self.mempool.contains(transaction.id):
             self._admit(state, transaction, replaces=replaces)
             self._renewals.watch(transaction.id, self._chain.tip.height)
-            self._backlog.add(transaction, self._chain.tip.height)
+            self._client_backlog.add(transaction, self._chain.tip.height)
             self._fresh.set()
         return transaction.id
 
@@ -379,6 +391,8 @@ class TransactionPool:
         if added.admission is AddStatus.READY:
             # Others may never be included, and could displace those that a client waits for.
             self.outcomes.watch(transaction)
+            if is_heard:
+                self._gossip_backlog.add(transaction, height)
             for listener in self._listeners:
                 listener(transaction)
         return added.admission

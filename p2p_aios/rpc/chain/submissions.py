@@ -141,7 +141,8 @@ class Submissions:
         overload = self._overload
         if overload is None or trio.current_time() >= self._overload_until_s:
             return None
-        if all(is_ordinary(each.raw, overload, self._rulebook.urgent_tags) for each in submissions):
+        least, tags = overload.details["least"], self._rulebook.urgent_tags
+        if all(is_ordinary(each.raw, least, tags) for each in submissions):
             return overload.again()
         return None
 
