@@ -43,6 +43,8 @@ def test_transfers_are_taken_and_every_one_succeeds(bench: Bench, monkeypatch) -
     assert figures["signature_ratio"] > 1
     assert figures["finalized_per_s"] > 0
     assert figures["block_interval_p50_ms"] >= 500
+    assert {"rpc_flood_kept_share", "gossip_flood_kept_share"} <= set(figures)
+    assert figures["gossip_flood_bystander_latency_p50_ms"] > 0
     assert (figures["refused"], figures["failed"], figures["forks"]) == (0, 0, 0)
 
 

@@ -9,12 +9,18 @@ counts from when a batch was due, so a node that answers slowly cannot hide its 
 The figures of a step begin with `at_` and its offer. `saturation_per_s` is the highest offer that
 the chain sustained. The others are of the step that finalized most. No comparable program is
 available as a package: the peer is one check of a signature, timed during that step.
+
+Then two floods each offer four times the best rate: one by RPC, and one from a peer that gossips to
+every node. Their figures begin with `rpc_flood_` and `gossip_flood_`, and `kept_share` is the rate
+under the flood divided by the best one. During the second, a bystander gossips a few transfers.
 """
 
+import itertools
 import math
 import time
-from collections.abc import AsyncIterable, Callable, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import fmean
@@ -27,6 +33,7 @@ from p2p_aios.crypto.keys import KeyPair, is_signed
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import AiosError, Unavailable, invariant, require
 from p2p_aios.ledger.signing import expiry, sign_action
+from p2p_aios.network.gossip import Gossip
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.sdk import Client
 from p2p_aios.types.genesis import Genesis, chain_id
@@ -38,9 +45,16 @@ from p2p_aios.units import AIOS, Amount, Hash, Height
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
 from testnet.lab.bench.network.beside import measure_other
+from testnet.lab.bench.network.floods import (
+    Rounds,
+    flood_gossip,
+    flood_rpc,
+    open_peer,
+    publish_transactions,
+)
 from testnet.lab.bench.scratch import only_validators
 from testnet.lab.bench.usage import node_pids, node_usage
-from testnet.network import open_local_network
+from testnet.network import LocalNetwork, open_local_network
 from testnet.quantiles import median, quantile
 from testnet.traffic import AMOUNT
 
@@ -64,6 +78,10 @@ CHECKS_PER_BLOCK: Final = 20
 """Signatures that the sender checks, to time them on cores that are as busy as the nodes'."""
 ACCOUNTS_PER_NODE: Final = 500
 BALANCE: Final = Amount(1_000 * AIOS)
+FLOOD_FACTOR: Final = 4
+"""A flood offers this multiple of the best rate, or of the first step if that is more."""
+BYSTANDER_GAP_S: Final = 0.25
+"""Time between two transfers of the peer that does not flood."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +151,8 @@ async def measure(
     """
     other = {} if beside is None else await measure_other(beside, NAME, seconds)
     senders = [generate_key() for _ in range(NODES * ACCOUNTS_PER_NODE)]
-    funds = tuple((key.address, BALANCE) for key in senders)
+    bystander = generate_key()
+    funds = tuple((key.address, BALANCE) for key in (*senders, bystander))
     steps: list[RateStep] = []
     async with open_local_network(only_validators(NODES, funds)) as network:
         layout, plan, client = network.layout, network.plan, network.client
@@ -152,8 +171,11 @@ async def measure(
             if step.refused or not step.is_sustained:
                 break
         final_s, failed = await _read_blocks(client, steps)
+        figures, peers = summarize(steps, chain_id(genesis), final_s)
+        floods = Floods(network, senders, figures["finalized_per_s"], seconds, report)
+        figures |= await floods.by_rpc()
+        figures |= await floods.by_gossip(bystander)
         forks = await compare_nodes(plan.nodes)
-    figures, peers = summarize(steps, chain_id(genesis), final_s)
     return figures | {"failed": float(failed), "forks": float(len(forks))}, peers | other
 
 
@@ -255,6 +277,115 @@ async def _send(url: str, batches: list[list[bytes]], step: RateStep, offset: fl
             refused = sum(isinstance(each, AiosError) for each in await client.submit_all(batch))
             step.refused += refused
             step.backlog -= refused
+
+
+@dataclass(frozen=True, slots=True)
+class Floods:
+    """Measures what a running testnet finalizes while it is offered too much."""
+
+    network: LocalNetwork
+    senders: Sequence[KeyPair]
+    best_per_s: float
+    seconds: float
+    report: Callable[[str], None]
+
+    @property
+    def per_s(self) -> int:
+        return math.ceil(FLOOD_FACTOR * max(self.best_per_s, RATES_PER_S[0]))
+
+    async def by_rpc(self) -> dict[str, float]:
+        urls = [node.url for node in self.network.plan.nodes]
+        rounds = await self._sign_rounds()
+        step = await self._observe(partial(flood_rpc, urls, rounds, self.per_s))
+        return self._summarize("rpc", step)
+
+    async def by_gossip(self, bystander: KeyPair) -> dict[str, float]:
+        """This comes last, because the nodes work on the flood for a while after it has ended."""
+        layout, plan, client = self.network.layout, self.network.plan, self.network.client
+        genesis, rounds = load_genesis(layout.genesis_file), await self._sign_rounds()
+        chain, params = chain_id(genesis), genesis.params
+        expires = expiry(params, (await client.status()).height)
+        pay = Transfer(self.senders[0].address, AMOUNT)
+        sent_s: dict[Hash, float] = {}
+
+        async def stand_by(gossip: Gossip) -> None:
+            for nonce in itertools.count():
+                signed = sign_action(bystander, chain, params, pay, nonce=nonce, expires=expires)
+                sent_s[signed.id] = trio.current_time()
+                await publish_transactions(gossip, [signed.raw])
+                await trio.sleep(BYSTANDER_GAP_S)
+
+        async with open_peer(layout, plan) as flooding, open_peer(layout, plan) as modest:
+            step = await self._observe(
+                partial(flood_gossip, flooding, rounds, self.per_s), partial(stand_by, modest)
+            )
+        final_s, _ = await _read_blocks(client, [step])
+        # What is not final at the end counts with its wait so far.
+        end_s = max(step.until_s, step.blocks[-1].at_s)
+        waits_ms = [1000 * (final_s.get(id, end_s) - at_s) for id, at_s in sent_s.items()]
+        return self._summarize("gossip", step) | {
+            "gossip_flood_bystander_latency_p50_ms": round(median(waits_ms) or 0.0, 3)
+        }
+
+    async def _sign_rounds(self) -> Rounds:
+        """Wait until earlier transfers are final, and sign those of a flood."""
+        client, genesis = self.network.client, load_genesis(self.network.layout.genesis_file)
+        await _until_empty([node.url for node in self.network.plan.nodes])
+        chain, params = chain_id(genesis), genesis.params
+        count = math.ceil(self.per_s * (WARM_UP_S + self.seconds) / len(self.senders))
+        expires = expiry(params, (await client.status()).height)
+        by_account = []
+        for index, key in enumerate(self.senders):
+            pay = Transfer(self.senders[index - 1].address, AMOUNT)
+            first = (await client.account(key.address)).nonce
+            by_account.append(
+                [
+                    sign_action(key, chain, params, pay, nonce=nonce, expires=expires).raw
+                    for nonce in range(first, first + count)
+                ]
+            )
+        return list(zip(*by_account, strict=True))
+
+    async def _observe(self, *senders: Callable[[], Awaitable[None]]) -> RateStep:
+        """Run the senders for the time of one step. Raises Unavailable(`testnet_slow`)."""
+        pids = node_pids(self.network.plan, self.network.state)
+        async with self.network.client.subscribe_blocks() as blocks:
+            from_s = trio.current_time() + WARM_UP_S
+            step = RateStep(self.per_s, from_s, from_s + self.seconds)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_follow, blocks, pids, step)
+                for send in senders:
+                    nursery.start_soon(send)
+                await trio.sleep_until(step.until_s)
+                with trio.move_on_after(PATIENCE_S):
+                    while len(step.blocks) < 2:
+                        await trio.sleep(POLL_S)
+                nursery.cancel_scope.cancel()
+        if len(step.blocks) < 2:
+            raise Unavailable("testnet_slow", "no blocks become final under a flood")
+        return step
+
+    def _summarize(self, way: str, step: RateStep) -> dict[str, float]:
+        self.report(f"{self.per_s:,} offered by {way}, {step.final_per_s:,.0f} final per second")
+        intervals_ms = [b.timestamp_ms - a.timestamp_ms for a, b in pairwise(step.measured)]
+        figures = {
+            "finalized_per_s": step.final_per_s,
+            "kept_share": step.final_per_s / self.best_per_s,
+            "cpu_ms_per_transfer": step.cpu_ms,
+            "block_interval_p95_ms": quantile(intervals_ms, 0.95) or 0.0,
+        }
+        return {f"{way}_flood_{name}": round(value, 3) for name, value in figures.items()}
+
+
+async def _until_empty(urls: Sequence[str]) -> None:
+    """Wait until no transaction waits in these nodes. Raises Unavailable(`testnet_slow`)."""
+    with trio.move_on_after(PATIENCE_S):
+        for url in urls:
+            async with Client(url) as client:
+                while (await client.status()).waiting:
+                    await trio.sleep(10 * POLL_S)
+        return
+    raise Unavailable("testnet_slow", "the transfers of a step do not become final")
 
 
 async def _follow(blocks: AsyncIterable[BlockSummary], pids: list[int], step: RateStep) -> None:

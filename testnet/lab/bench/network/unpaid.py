@@ -12,22 +12,17 @@ from typing import Any, Final
 
 import trio
 
-from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.crypto.keystore import generate_key, load_keystore
-from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.identity import address_of, peer_id_of
-from p2p_aios.network.node import open_network
-from p2p_aios.network.topics import GossipMessage, Topic, ValidationResult
+from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.transaction import TransactionBatch
 from p2p_aios.units import Amount, Height
-from testnet.folder.layout import Layout, NodePlan, Plan
+from testnet.folder.layout import Layout, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
+from testnet.lab.bench.network.floods import MESSAGE, open_peer, publish_transactions
 from testnet.lab.bench.scratch import only_validators, scratch_folder
 from testnet.lab.bench.usage import node_pids, usage_of
 from testnet.network import NetworkSpec, open_local_network
@@ -41,11 +36,8 @@ EACH: Final = 63
 BALANCE: Final = Amount(125_000)
 """0.00125 AIOS: one fee."""
 BATCH: Final = 100
-MESSAGE: Final = 300
-"""Transactions in one gossip message."""
 PAUSE_S: Final = 0.5
 """Pause of the gossiping peer between two messages."""
-JOIN_S_MAX: Final = 30.0
 
 
 async def measure(seconds: float = SECONDS) -> Measured:
@@ -98,29 +90,12 @@ async def _gossip(
     layout: Layout, plan: Plan, raws: list[bytes], task_status: Any = trio.TASK_STATUS_IGNORED
 ) -> None:
     """Run a peer that connects to every node and sends all transactions again and again."""
-    chain = chain_id(load_genesis(layout.genesis_file))
-    peers = tuple(_address(layout, node) for node in plan.nodes)
-    async with open_network(NetworkConfig(b"\x07" * 32, chain, peers=peers)) as network:
-        await network.gossip.join(Topic.TRANSACTIONS, _ignore)
-        with trio.fail_after(JOIN_S_MAX):
-            while not network.gossip.neighbours(Topic.TRANSACTIONS):
-                await trio.sleep(0.1)
+    async with open_peer(layout, plan) as gossip:
         task_status.started()
         while True:
             for low in range(0, len(raws), MESSAGE):
-                data = schema.encode_as(TransactionBatch, tuple(raws[low : low + MESSAGE]))
-                await network.gossip.publish(Topic.TRANSACTIONS, data)
+                await publish_transactions(gossip, raws[low : low + MESSAGE])
                 await trio.sleep(PAUSE_S)
-
-
-async def _ignore(_: GossipMessage) -> ValidationResult:
-    return ValidationResult.IGNORE
-
-
-def _address(layout: Layout, node: NodePlan) -> str:
-    """The address at which other nodes reach this node."""
-    peer = load_keystore(layout.node(node.name) / "peer.pem", None)
-    return address_of(f"/ip4/127.0.0.1/tcp/{node.p2p_port}", peer_id_of(peer.secret))
 
 
 async def _watch(plan: Plan, pids: list[int], seconds: float, during: str) -> dict[str, float]:
