@@ -37,7 +37,9 @@ FEES_MAX: Final = 256
 class Backlog:
     """Counts the new transactions that wait, and tells when they are too many."""
 
-    def __init__(self, block_interval_ms: int) -> None:
+    def __init__(self, block_interval_ms: int, nodes: int = 1) -> None:
+        """nodes: for the clients of how many nodes it is. Each has `COUNT_MIN` places."""
+        self._count_min = nodes * COUNT_MIN
         self._interval_ms = block_interval_ms
         self._waiting: dict[Hash, Height] = {}
         """The height at which each has arrived."""
@@ -69,7 +71,7 @@ class Backlog:
     def room(self) -> int:
         """How many more transactions may wait. Zero or less if the node is overloaded."""
         finalized = sum(transactions for _, transactions in self._blocks)
-        return max(COUNT_MIN, finalized) - len(self._waiting)
+        return max(self._count_min, finalized) - len(self._waiting)
 
     def least_fee(self) -> Amount:
         """The fee that pays more than the flood. Before the first transaction, any fee does."""

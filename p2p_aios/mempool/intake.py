@@ -26,6 +26,8 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from p2p_aios.mempool.backlog import COUNT_MIN, Backlog, is_ordinary
 
+GOSSIP_NODES: Final = 4
+"""The backlog of gossip always has room for what so many nodes take from their clients at once."""
 DEFERRED_BYTES_MAX: Final = 16 << 20
 """Largest total size of the deferred messages."""
 MESSAGE_BYTES_MIN: Final = 8 << 10
@@ -103,8 +105,12 @@ class Intake(Generic[M]):
         least = self._backlog.least_fee()
         return [raw for raw in raws if not is_ordinary(raw, least, self._urgent_tags)]
 
-    def defer(self, source: Source, message: M, size_bytes: int) -> None:
-        """Keep a message until `take_next` returns it, unless it is dropped before."""
+    def defer(self, source: Source, message: M, size_bytes: int) -> bool:
+        """Keep a message until `take_next` returns it, unless it is dropped before.
+
+        Returns whether its peer has sent too much, and so has lost a message now.
+        """
+        has_lost = False
         size_bytes = max(size_bytes, MESSAGE_BYTES_MIN)
         self._queues.setdefault(source, _Queue()).messages.append((message, size_bytes))
         self._resize(source, size_bytes)
@@ -113,6 +119,8 @@ class Intake(Generic[M]):
             _, freed_bytes = self._queues[greediest].messages.pop()
             self._resize(greediest, -freed_bytes)
             self.dropped += 1
+            has_lost = has_lost or greediest.peer == source.peer
+        return has_lost
 
     def take_next(self) -> M | None:
         """Remove and return the deferred message whose turn it is. None if all must wait."""

@@ -53,6 +53,7 @@ async def test_the_rest_is_refused_and_a_patient_client_loses_nothing(tmp_path, 
 
 
 async def test_a_flood_by_gossip_waits_and_is_then_passed_on_as_it_came(tmp_path, monkeypatch):
+    monkeypatch.setattr("p2p_aios.node.pool.transactions.GOSSIP_NODES", 1)
     monkeypatch.setattr(backlog, "COUNT_MIN", 3)
     async with open_cluster(tmp_path, count=2) as cluster:
         # One of two founders: nothing becomes final.

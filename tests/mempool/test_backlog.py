@@ -51,6 +51,10 @@ def test_the_backlog_follows_what_the_chain_can_finalize():
     assert set(found[35:]) == {(400, 1200)}
 
 
+def test_the_backlog_of_several_nodes_begins_with_the_room_of_all():
+    assert Backlog(INTERVAL_MS, nodes=4).room() == 4 * Backlog(INTERVAL_MS).room()
+
+
 def test_transactions_that_are_stuck_do_not_close_a_node_for_long():
     backlog = full_backlog()
     backlog.forget(NEW_BLOCKS - 1, lambda _: True)

@@ -129,6 +129,12 @@ def test_peers_share_by_transactions_and_not_by_messages():
     assert 0.8 < node.count_of(FLOODER) / node.count_of(NEIGHBOUR) < 1.25
 
 
+def test_only_the_peer_that_takes_the_most_space_loses_messages():
+    intake = flooded(FLOODER).intake
+    assert not intake.defer(NEIGHBOUR, "message", DEFERRED_BYTES_MAX // 4)
+    assert intake.defer(Source(FLOODER.peer, b"invented"), "message", DEFERRED_BYTES_MAX // 4)
+
+
 def test_small_messages_have_a_bound_too():
     node, room = Node(), DEFERRED_BYTES_MAX // MESSAGE_BYTES_MIN
     for _ in range(room + 5):

@@ -6,7 +6,7 @@ can still tell a flood from the other messages of this one.
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
 
@@ -14,10 +14,15 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.mempool.intake import Intake, Source
 from p2p_aios.network.topics import GossipMessage, ValidationResult
+from p2p_aios.params import Params
 from p2p_aios.types.transaction import TransactionBatch
 
 if TYPE_CHECKING:  # A chain without peers does not load libp2p.
     from p2p_aios.network.gossip import Gossip
+
+READ_BLOCKS_MAX: Final = 2
+"""While its messages are dropped, a peer is read no faster than so many full blocks in a block
+interval, because even dropping takes time. A relay checks what it passes on, and is slower."""
 
 log = logging.getLogger(__name__)
 
@@ -38,9 +43,11 @@ Hear = Callable[[Sequence[bytes], bool], Awaitable[Heard]]
 class Hearing:
     """Stands between gossip and the checks of transactions."""
 
-    def __init__(self, intake: Intake[GossipMessage], hear: Hear) -> None:
+    def __init__(self, intake: Intake[GossipMessage], hear: Hear, params: Params) -> None:
         self._intake = intake
         self._hear = hear
+        block_interval_s = params.block_interval_ms / 1000
+        self._read_s_per_byte = block_interval_s / (READ_BLOCKS_MAX * params.block_bytes_max)
         self._changed = trio.Event()
         """Set when it may be the turn of a deferred message."""
 
@@ -60,8 +67,11 @@ class Hearing:
             self._intake.note_waste(source, heard.waste, is_express=True)
             if is_whole or heard.verdict is ValidationResult.REJECT:
                 return heard.verdict
-        self._intake.defer(source, message, len(message.data) + len(message.envelope))
+        has_lost = self._intake.defer(source, message, len(message.data) + len(message.envelope))
         self._changed.set()
+        if has_lost:
+            # Gossip reads the next message of this peer only after the verdict.
+            await trio.sleep(len(message.data) * self._read_s_per_byte)
         return ValidationResult.IGNORE
 
     def note_block(self) -> None:

@@ -28,7 +28,7 @@ from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.mempool.backlog import Backlog, is_ordinary
 from p2p_aios.mempool.checked import is_sound_unread
-from p2p_aios.mempool.intake import Intake
+from p2p_aios.mempool.intake import GOSSIP_NODES, Intake
 from p2p_aios.mempool.mempool import AddStatus, Mempool
 from p2p_aios.mempool.outcomes import Outcomes, Renewals
 from p2p_aios.network.topics import MESSAGE_BYTES_TARGET, GossipMessage, Topic, ValidationResult
@@ -84,9 +84,9 @@ class TransactionPool:
         self.outcomes = Outcomes()
         self._renewals = Renewals()
         self._client_backlog = Backlog(chain.params.block_interval_ms)
-        self._gossip_backlog = Backlog(chain.params.block_interval_ms)
+        self._gossip_backlog = Backlog(chain.params.block_interval_ms, GOSSIP_NODES)
         self.intake = Intake[GossipMessage](self._gossip_backlog, chain.rulebook.urgent_tags)
-        self._hearing = Hearing(self.intake, self._hear_all)
+        self._hearing = Hearing(self.intake, self._hear_all, chain.params)
         self._refused: OrderedDict[Hash, Height] = OrderedDict()
         """Refused transactions from gossip. Up to the given height, they are ignored."""
         self._hand_backs: dict[Hash, CheckedTransaction] = {}

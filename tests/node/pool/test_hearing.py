@@ -72,6 +72,7 @@ async def open_node(folder):
 def decoded(monkeypatch):
     """Makes the limits small, and lists the transactions that the node decodes."""
     monkeypatch.setattr(backlog, "COUNT_MIN", LIMIT)
+    monkeypatch.setattr("p2p_aios.node.pool.transactions.GOSSIP_NODES", 1)
     monkeypatch.setattr(intake, "ORIGIN_WASTE_MAX", LIMIT)
     seen, check = [], checked.check_transactions
 
@@ -112,6 +113,18 @@ async def test_what_cannot_wait_is_taken_out_of_a_deferred_message(tmp_path, dec
         assert [each.raw for each in node.pool.early] == commit
         assert list(await node.published.receive()) == dear
         assert await node.hear(node.sign(BOB, [1], fee=3 * FEE)) is ACCEPT
+
+
+async def test_only_a_peer_that_loses_messages_is_read_slowly(tmp_path, monkeypatch, mock_clock):
+    monkeypatch.setattr(intake, "DEFERRED_BYTES_MAX", 3 * intake.MESSAGE_BYTES_MIN)
+    async with open_node(tmp_path / "chain") as node, trio.open_nursery() as nursery:
+        for low in range(0, 12, 3):
+            await node.hear(node.sign(ALICE, range(low, low + 3)))
+        nursery.start_soon(node.hear, node.sign(ALICE, range(12, 15)))
+        await trio.testing.wait_all_tasks_blocked()
+        assert await node.hear(node.sign(BOB, [0]), b"neighbour") is IGNORE
+        assert (len(nursery.child_tasks), node.pool.intake.dropped) == (1, 2)
+        mock_clock.jump(1)
 
 
 async def test_a_false_signature_is_still_blamed_when_its_turn_comes(tmp_path):
