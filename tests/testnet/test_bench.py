@@ -224,3 +224,9 @@ def test_the_blocks_of_contracts_do_what_is_measured(monkeypatch: pytest.MonkeyP
     assert 100 < figures["calls_per_block"] < 299
     assert all(value > 1 for value in figures.values())
     assert len(shapes) > 40
+
+
+def test_a_flood_is_compared_with_the_best_rate_of_the_whole_run() -> None:
+    floods = {"rpc_flood_finalized_per_s": 1000.0, "gossip_flood_finalized_per_s": 800.0}
+    shares = tx.kept_shares({"finalized_per_s": 900.0} | floods)
+    assert shares == {"rpc_flood_kept_share": 1.0, "gossip_flood_kept_share": 0.8}

@@ -13,7 +13,7 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keystore import generate_key, load_keystore
-from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.gossip import Gossip
 from p2p_aios.network.identity import address_of, peer_id_of
@@ -47,14 +47,21 @@ async def flood_rpc(urls: Sequence[str], rounds: Rounds, per_s: float) -> None:
 
 
 async def _submit_all(url: str, batches: Sequence[Sequence[bytes]], gap_s: float) -> None:
-    """What a node refuses is offered again, because later nonces would be useless without it."""
+    """What a node cannot take now is offered again, because later nonces are useless without it.
+
+    Raises Invalid if a node says that a transaction is bad.
+    """
     due_s = count(trio.current_time(), gap_s)
     async with Client(url, tries=1) as client:
         for batch in batches:
             while batch:
                 await trio.sleep_until(next(due_s))
-                answers = zip(batch, await client.submit_all(batch), strict=True)
-                batch = [raw for raw, answer in answers if isinstance(answer, AiosError)]
+                answers = await client.submit_all(batch)
+                for answer in answers:
+                    if isinstance(answer, Invalid):
+                        raise answer
+                pairs = zip(batch, answers, strict=True)
+                batch = [raw for raw, answer in pairs if isinstance(answer, Unavailable)]
 
 
 async def flood_gossip(gossip: Gossip, rounds: Rounds, per_s: float) -> None:

@@ -12,7 +12,8 @@ available as a package: the peer is one check of a signature, timed during that 
 
 Then two floods each offer four times the best rate: one by RPC, and one from a peer that gossips to
 every node. Their figures begin with `rpc_flood_` and `gossip_flood_`, and `kept_share` is the rate
-under the flood divided by the best one. During the second, a bystander gossips a few transfers.
+under the flood divided by the best of the whole run. During the second flood, another peer, the
+bystander, gossips a few transfers.
 """
 
 import itertools
@@ -175,6 +176,7 @@ async def measure(
         floods = Floods(network, senders, figures["finalized_per_s"], seconds, report)
         figures |= await floods.by_rpc()
         figures |= await floods.by_gossip(bystander)
+        figures |= kept_shares(figures)
         forks = await compare_nodes(plan.nodes)
     return figures | {"failed": float(failed), "forks": float(len(forks))}, peers | other
 
@@ -211,6 +213,13 @@ def summarize(steps: Sequence[RateStep], chain: Hash, final_s: dict[Hash, float]
         }
     known = {name: round(float(value), 3) for name, value in figures.items() if value is not None}
     return known, {"signature_check_node_cpu_ms_per_transfer": round(signature_ms, 4)}
+
+
+def kept_shares(figures: dict[str, float]) -> dict[str, float]:
+    """The rate under each flood, as a share of the best rate. That may be the rate of a flood."""
+    rates = {way: figures[f"{way}_flood_finalized_per_s"] for way in ("rpc", "gossip")}
+    best = max(1.0, figures["finalized_per_s"], *rates.values())
+    return {f"{way}_flood_kept_share": round(rate / best, 3) for way, rate in rates.items()}
 
 
 def sign_batches(
@@ -333,7 +342,8 @@ class Floods:
         await _until_empty([node.url for node in self.network.plan.nodes])
         chain, params = chain_id(genesis), genesis.params
         count = math.ceil(self.per_s * (WARM_UP_S + self.seconds) / len(self.senders))
-        expires = expiry(params, (await client.status()).height)
+        # On a busy machine, signing takes longer than the usual lifetime of a transaction.
+        expires = Height((await client.status()).height + params.transaction_lifetime_blocks)
         by_account = []
         for index, key in enumerate(self.senders):
             pay = Transfer(self.senders[index - 1].address, AMOUNT)
@@ -370,7 +380,6 @@ class Floods:
         intervals_ms = [b.timestamp_ms - a.timestamp_ms for a, b in pairwise(step.measured)]
         figures = {
             "finalized_per_s": step.final_per_s,
-            "kept_share": step.final_per_s / self.best_per_s,
             "cpu_ms_per_transfer": step.cpu_ms,
             "block_interval_p95_ms": quantile(intervals_ms, 0.95) or 0.0,
         }
