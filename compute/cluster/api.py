@@ -9,5 +9,5 @@ from compute.cluster.head import (
     describe_head,
     serve_head,
 )
-from compute.cluster.ports import check_own_address, describe_exposure
+from compute.cluster.ports import check_own_address
 from compute.cluster.raylet import RayletConfig, run_until_signalled

@@ -47,7 +47,8 @@ async def run_attached(
         seconds, cores = time.monotonic() - begun_s, cores_text(config.cpus)
         text = f"joined {address} as {raylet.config.node_ip} after {seconds:.1f} s, with {cores}"
         figures = {"address": address, "cpus": config.cpus, "seconds": round(seconds, 3)}
-        tell(ProgressEvent("joined", join_lines(text, describe_exposure()), figures))
+        exposure = describe_exposure(raylet.config.node_ip)
+        tell(ProgressEvent("joined", join_lines(text, exposure), figures))
 
     try:
         _protect_copy(config.token_file)

@@ -8,7 +8,8 @@ first. The workers of AIOS import only installed modules. Importing this module 
 import ray
 from ray.job_config import JobConfig
 
-from compute.cluster.environment import NAMESPACE, is_closed_start
+from compute.cluster.environment import NAMESPACE
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.system.children import SOURCE
 
 
@@ -25,13 +26,15 @@ class InstalledOnly(JobConfig):  # type: ignore[misc]
 def open_driver(address: str, node_ip: str | None, *, is_own_source: bool = False) -> None:
     """Connect this process to the cluster at host:port. Raises many kinds of errors of ray.
 
-    node_ip: of the raylet to use. None: any on this machine, and the head's first.
+    node_ip: of the raylet to use. None, or one on loopback: any on this machine, and the
+    head's first.
     is_own_source: its workers, which must be on this machine, import AIOS from where this process
     does. Otherwise they have the version of their raylet, which can be another one in an upgrade.
     """
+    is_closed = node_ip is not None and is_loopback(node_ip)  # All such raylets have 127.0.0.1.
     ray.init(
         address=address,
-        _node_ip_address=None if is_closed_start() else node_ip,  # there, all have 127.0.0.1
+        _node_ip_address=None if is_closed else node_ip,
         namespace=NAMESPACE,
         job_config=InstalledOnly(_py_driver_sys_path=[str(SOURCE)] if is_own_source else None),
         log_to_driver=False,

@@ -12,6 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import SECRET_VARIABLES
@@ -32,8 +33,8 @@ ROLE_LABEL: Final = "aios.io/role"
 """Ray label of the machines of the cluster's owner: `head`, or `owner` if it was attached."""
 LEAN_START: Final = "AIOS_RAY_LEAN"
 """Environment variable with which a testnet leaves out all of Ray that AIOS does not need."""
-CLOSED_START: Final = "AIOS_RAY_CLOSED"
-"""Environment variable with which all Ray processes of a testnet listen only on loopback."""
+LOCALHOST: Final = "127.0.0.1"
+"""The only address with which Ray does not listen on all interfaces."""
 ACTOR_PREFIX: Final = "contributor:"
 RAY_SETTINGS: Final = {
     "RAY_AUTH_MODE": "token",
@@ -50,6 +51,13 @@ RAY_SETTINGS: Final = {
     "RAY_prestart_worker_first_driver": "0",
     "RAY_enable_worker_prestart": "0",
 }
+LOG_SETTINGS: Final = {
+    "RAY_ROTATION_MAX_BYTES": str(1 << 20),
+    "RAY_ROTATION_BACKUP_COUNT": "1",
+    # Otherwise each process writes all its counters into its log every minute.
+    "RAY_event_stats_print_interval_ms": "-1",
+}
+"""The user's environment can change them."""
 _LOADS_CODE: Final = re.compile(r"RAY_\w*(HOOK|PLUGINS)")
 """Variables that make Ray load other modules. They are removed, too."""
 TOKEN_BYTES_MAX: Final = 1024
@@ -75,8 +83,9 @@ def is_lean_start() -> bool:
     return os.environ.get(LEAN_START) == "1"
 
 
-def is_closed_start() -> bool:
-    return os.environ.get(CLOSED_START) == "1"
+def machine_address(ray_address: str, node_name: str) -> str:
+    """The address that a raylet was given. A closed one has that only as its name."""
+    return node_name if ray_address == LOCALHOST and is_loopback(node_name) else ray_address
 
 
 def set_environment(variables: MutableMapping[str, str], token_file: Path | None) -> None:
@@ -86,6 +95,8 @@ def set_environment(variables: MutableMapping[str, str], token_file: Path | None
     Without `token_file`, Ray looks for the token in its own places.
     """
     variables.update(RAY_SETTINGS | ONE_THREAD)
+    for name, value in LOG_SETTINGS.items():
+        variables.setdefault(name, value)
     if token_file is not None:
         variables["RAY_AUTH_TOKEN_PATH"] = str(token_file.absolute())
         variables.pop("RAY_AUTH_TOKEN", None)
@@ -244,10 +255,9 @@ def address_here(head: str) -> str:
 
 
 def check_host(host: str) -> None:
-    if host in ("127.0.0.1", "localhost", "0.0.0.0"):
+    if host in (LOCALHOST, "localhost", "0.0.0.0"):
         raise Invalid(
             "address_unjoinable",
             f"Ray replaces {host} by another address; use the address of the machine, or 127.0.0.2 "
-            "to 127.0.0.254 if all members are on this machine (Ray still listens on all network "
-            "interfaces, so use a firewall)",
+            "to 127.0.0.254 if all members are on this machine",
         )

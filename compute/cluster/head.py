@@ -33,6 +33,7 @@ from compute.cluster.raylet import (
     head_arguments,
     supervise_raylet,
 )
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.progress import ProgressEvent
 from p2p_aios.system.support import require_linux
@@ -116,14 +117,15 @@ async def serve_head(
 def describe_head(head: HeadConfig, seconds: float, event: str, host_option: str) -> ProgressEvent:
     """Say that a head is up, and how to use it. host_option: the one that sets its address."""
     address, token = head.address, head.token_file.absolute()
+    host, _ = parse_host_port(address)
     dashboard = f"http://127.0.0.1:{head.dashboard_port}" if head.dashboard_port else None
     lines = [
         f"Ray head is up at {address} after {seconds:.1f} s, with {cores_text(head.cpus)}",
-        describe_exposure(),
+        describe_exposure(host),
         f"to add a machine, copy {token} to it, and run there:",
         f"  aios worker attach {address} --token-file {shlex.quote(token.name)}",
     ]
-    if address.startswith("127."):
+    if is_loopback(host):
         lines += [f"  (no other machine can join at that address; {host_option} sets another)"]
     lines += [
         "for `ray status`, and ray.init() in your own programs:",

@@ -14,6 +14,8 @@ from typing import Any, Final
 
 import grpc
 
+from compute.cluster.environment import machine_address
+
 METHOD: Final = "/ray.rpc.NodeInfoGcsService/GetAllNodeInfo"
 ANSWER_S_MAX: Final = 10.0
 
@@ -26,7 +28,7 @@ def list_nodes(address: str, token: str) -> list[dict[str, Any]]:
     return [
         {
             "host": node.node_manager_hostname,
-            "ip": node.node_manager_address,
+            "ip": machine_address(node.node_manager_address, node.node_name),
             "cores": int(node.resources_total.get("CPU", 0)),
             "is_on": node.state == node.ALIVE,
             "labels": dict(node.labels),

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from compute.cluster.environment import is_closed_start
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid, Unavailable
 
 MACHINE_PORTS: Final = range(10002, 20000)
@@ -27,9 +27,9 @@ _SERVERS: Final = (
 )
 
 
-def describe_exposure() -> str:
-    """Say who can reach the Ray that this process starts. Its address does not limit that."""
-    if is_closed_start():
+def describe_exposure(node_ip: str) -> str:
+    """Say who can reach the Ray of a machine that has this address in its cluster."""
+    if is_loopback(node_ip):
         return "Ray listens only on loopback"
     return (
         "Ray's ports are open on all network interfaces, and only its token keeps others from "

@@ -14,8 +14,9 @@ Ray 2.60 has no options for this:
 The lean start is for a testnet, which has many raylets on one machine. It has `refusing_agent` in
 place of the agent for runtime environments, and starts its workers through `lean_ray`.
 
-Ray listens on all interfaces, unless its address is exactly 127.0.0.1. The closed start gives all
-raylets that address, and the head a `relay`. Drivers of AIOS 0.13 find no raylet there.
+Ray listens on all interfaces, unless its address is exactly 127.0.0.1. No other machine could use a
+raylet that has any loopback address, so such a one is *closed*: it gets 127.0.0.1 instead, and
+keeps the given address as its name. A closed head answers there through a `relay`.
 
 This module replaces functions inside Ray. If a new version of Ray does not have them any more,
 `tests/compute/cluster/test_ray_start.py` fails.
@@ -30,7 +31,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from compute.cluster import lean_ray
-from compute.cluster.environment import is_closed_start, is_lean_start
+from compute.cluster.environment import LOCALHOST, is_lean_start
 
 if __name__ == "__main__":
     lean_ray.import_ray()
@@ -41,7 +42,8 @@ import ray._raylet
 from ray._private.utils import get_dashboard_dependency_error
 
 from compute.cluster.refusing_agent import start_refusing
-from compute.cluster.relay import LOCALHOST, start_relay
+from compute.cluster.relay import start_relay
+from p2p_aios.codec.url import is_loopback
 
 NO_PORT: Final = -1
 """Ray's sign that a server does not run."""
@@ -65,7 +67,7 @@ _RAYLET: Any = ray._raylet
 """Without types."""
 
 
-def leave_out() -> None:
+def leave_out(is_closed: bool = False) -> None:
     """Make `ray start` in this process start as described above."""
     sys.modules.update(dict.fromkeys(OTHER_COMMANDS))  # type: ignore[arg-type]  # None: absent
     from ray.scripts import scripts
@@ -75,7 +77,7 @@ def leave_out() -> None:
     node.Node.start_api_server = _start_wanted_dashboard
     # Ray starts the server if its dependencies are installed.
     scripts.get_ray_client_dependency_error = _miss_ray_client
-    if is_closed_start():
+    if is_closed:
         services.resolve_ip_for_localhost = lambda _host: LOCALHOST
 
 
@@ -97,7 +99,7 @@ def _start_at_once(self: node.Node, *arguments: object, **options: object) -> No
     if is_lean_start():
         idle.append(ENVIRONMENT_AGENT)
         start_refusing(given.node_ip_address, given.runtime_env_agent_port)
-    if is_closed_start() and self.head:
+    if self.head and given.node_ip_address == LOCALHOST:
         start_relay(given.node_name, given.gcs_server_port)
     for name, port in ports.items():
         _RAYLET.persist_port(self.get_session_dir_path(), self._node_id, name, port)
@@ -141,8 +143,13 @@ def _miss_ray_client() -> ImportError:
     return ImportError("AIOS does not use Ray Client")
 
 
+def _has_loopback_name(arguments: Sequence[str]) -> bool:
+    options = dict(argument.partition("=")[::2] for argument in arguments)
+    return is_loopback(options.get("--node-name", ""))
+
+
 if __name__ == "__main__":
-    leave_out()
+    leave_out(_has_loopback_name(sys.argv[1:]))
     from ray.scripts.scripts import main
 
     sys.argv = ["ray", "start", *sys.argv[1:]]

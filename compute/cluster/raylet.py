@@ -7,7 +7,6 @@ also started again if the machine loses that address.
 
 import json
 import logging
-import shutil
 import signal
 import subprocess
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -30,6 +29,13 @@ from compute.cluster.environment import (
 )
 from compute.cluster.leftovers import end_leftovers
 from compute.cluster.ports import port_arguments
+from compute.cluster.ray_files import (
+    SWEEP_S,
+    drop_earlier_starts,
+    drop_ended_logs,
+    logs_of,
+    sparing,
+)
 from compute.cluster.raylog import find_cause, find_mismatch, last_words, read_since, size_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.addresses import describe_gone, is_address_gone
@@ -46,8 +52,24 @@ START_SETTINGS: Final = {
     "RAY_DASHBOARD_SUBPROCESS_MODULE_WAIT_READY_TIMEOUT": "300",
     # `parent_watch` has lowered the priority already. With 15 more, workers would starve.
     "RAY_worker_niceness": "0",
+    # The head would remember 100,000 of each, and standing work adds tasks for ever.
+    "RAY_task_events_max_num_task_in_gcs": "2000",
+    "RAY_maximum_gcs_destroyed_actor_cached_count": "200",
 }
 """The user's environment can change them."""
+LEAN_SETTINGS: Final = {
+    "RAY_task_events_report_interval_ms": "0",
+    "RAY_debug_dump_period_milliseconds": "0",
+    "RAY_memory_monitor_refresh_ms": "2000",
+    "RAY_raylet_report_resources_period_milliseconds": "500",
+    "RAY_raylet_check_gc_period_milliseconds": "5000",
+    "RAY_gcs_pull_resource_loads_period_milliseconds": "60000",
+    "RAY_kill_idle_workers_interval_ms": "2000",
+    "RAY_local_fs_monitor_interval_ms": "2000",
+    "RAY_object_manager_timer_freq_ms": "1000",
+}
+"""A lean raylet has no dashboard and no autoscaler to report to. With Ray's own timers, most of
+which run ten times a second, it would take a hundredth of a core while it waits."""
 PAUSE_S: Final = 0.5
 PAUSE_S_MAX: Final = 8.0
 HEALTHY_S: Final = 30.0
@@ -59,8 +81,6 @@ ADDRESS_POLL_S: Final = 1.0
 STOP_S_MAX: Final = 8.0
 STARTS_MAX: Final = 5
 """Give up if `ray start` has ended this number of times and was never ready."""
-SESSIONS_KEPT: Final = 3
-"""Number of log folders of earlier starts that are kept."""
 
 FindAddress = Callable[[str], str | None]
 """From the last address of a raylet to that for its next start. None: there is none now. It may
@@ -76,7 +96,8 @@ class RayletConfig:
     folder: Path
     """Private folder with a short path, for this `ray start` only. See `short_folder`."""
     node_ip: str
-    """Address of this machine in the cluster. 127.0.0.1 does not work, but other 127.x do."""
+    """Address of this machine in the cluster. 127.0.0.1 does not work. With another 127.x, Ray
+    listens only on loopback."""
     token_file: Path
     log_file: Path
     cpus: int = 1
@@ -162,7 +183,7 @@ class Raylet:
         ended = end_leftovers(self._config.folder)
         if ended:
             log.warning("ended %d processes of an earlier run", ended)
-        _drop_old_sessions(self._config.folder)
+        drop_earlier_starts(self._config.folder)
         self._started.unlink(missing_ok=True)
         node_ip = self._config.node_ip
         place = (f"--node-ip-address={node_ip}", f"--node-name={node_ip}")
@@ -192,8 +213,10 @@ class Raylet:
         """One sentence with the cause. If that is not known, the last lines of the log."""
         log = self._config.log_file.absolute()
         if self._started.exists():
-            head = None if "--head" in self._arguments else self._started.read_text().strip()
-            logs = self._config.folder / RAY_SUBFOLDER / "session_latest" / "logs"
+            head = dict(argument.partition("=")[::2] for argument in self._arguments).get(
+                "--address"
+            )
+            logs = logs_of(self._config.folder)
             return find_cause(logs, read_since(log, self._log_start), head, self._config.node_ip)
         words = last_words(log, self._log_start)
         return f"ray ended with code {self.exit_code()}; {log} ends: {words}"
@@ -251,6 +274,7 @@ async def supervise_raylet(
             await trio.to_thread.run_sync(raylet.start)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(come_up)
+                nursery.start_soon(_tend_files, raylet.config.folder)
                 outage = await _await_end(raylet)
                 nursery.cancel_scope.cancel()
             mismatch = await trio.to_thread.run_sync(raylet.find_mismatch)
@@ -266,6 +290,13 @@ async def supervise_raylet(
         is_healthy = trio.current_time() - begun_s >= HEALTHY_S
         pause_s = PAUSE_S if is_healthy else min(2 * pause_s, PAUSE_S_MAX)
         await trio.sleep(pause_s)
+
+
+async def _tend_files(folder: Path) -> None:
+    with sparing(folder):
+        while True:
+            await trio.sleep(SWEEP_S)
+            await trio.to_thread.run_sync(drop_ended_logs, folder)
 
 
 async def _await_address(raylet: Raylet, tell: OnDown, told: Unavailable | None) -> None:
@@ -350,7 +381,7 @@ def raylet_environment(config: RayletConfig) -> dict[str, str]:
     # Otherwise Ray waits 30 s after SIGTERM before it ends.
     environment["RAY_GRACEFUL_SHUTDOWN_DRAIN_TIMEOUT_S"] = "0"
     environment[LEAN_START] = "1" if config.is_lean else "0"
-    return START_SETTINGS | environment
+    return START_SETTINGS | (LEAN_SETTINGS if config.is_lean else {}) | environment
 
 
 async def _cancel_on_signal(scope: trio.CancelScope) -> None:
@@ -369,9 +400,3 @@ def _common_arguments(config: RayletConfig) -> list[str]:
     if config.is_lean:
         arguments += [f"--object-store-memory={LEAN_STORE_BYTES}", "--include-log-monitor=false"]
     return arguments
-
-
-def _drop_old_sessions(folder: Path) -> None:
-    sessions = sorted((folder / RAY_SUBFOLDER).glob("session_2*"), key=lambda path: path.name)
-    for path in sessions[:-SESSIONS_KEPT]:
-        shutil.rmtree(path, ignore_errors=True)

@@ -2,7 +2,6 @@
 
 import os
 import re
-from itertools import count, takewhile
 from pathlib import Path
 from typing import Final
 
@@ -55,8 +54,7 @@ def find_cause(logs: Path, output: str, head: str | None, node_ip: str) -> str:
     logs: Ray's folder of them. output: of `ray start`. head: host:port, or None on the head itself.
     """
     # Each further start of this machine under the same head has a numbered log.
-    numbered = (logs / f"raylet.{number}.out" for number in count(1))
-    *_, latest = logs / "raylet.out", *takewhile(Path.exists, numbered)
+    latest = max(logs.glob("raylet*.out"), key=_modified_s, default=logs / "raylet.out")
     words = read_since(latest, 0)
     if head is not None:
         if not is_listening(head) or _HEAD_LOST.search(words):
@@ -88,3 +86,10 @@ def find_mismatch(words: str) -> Invalid | None:
         " same version of AIOS everywhere, with a Python that differs at most in its third"
         " number".format(*versions.groups()),
     )
+
+
+def _modified_s(log: Path) -> float:
+    try:
+        return log.stat().st_mtime
+    except OSError:
+        return 0.0

@@ -9,7 +9,8 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 from threading import Thread
 from typing import Final
 
-LOCALHOST: Final = "127.0.0.1"
+from compute.cluster.environment import LOCALHOST
+
 PIECE_BYTES: Final = 1 << 16
 
 

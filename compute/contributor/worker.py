@@ -132,7 +132,7 @@ async def _run(site: RunningSite, raylet: Raylet, state: ClusterState) -> None:
         seconds = time.monotonic() - begun_s
         text = f"joined {address} as {node_ip} after {seconds:.1f} s"
         figures = {"address": site.name, "seconds": round(seconds, 3)}
-        site.tell(ProgressEvent("joined", join_lines(text, describe_exposure()), figures))
+        site.tell(ProgressEvent("joined", join_lines(text, describe_exposure(node_ip)), figures))
 
     async with trio.open_nursery() as nursery:
         if site.origins:

@@ -4,12 +4,10 @@ Each runs a module of AIOS with the current Python interpreter. PATH is not used
 """
 
 import os
-from contextlib import suppress
 from typing import Final
 
-from compute.cluster.environment import CLOSED_START, LEAN_START
+from compute.cluster.environment import LEAN_START
 from compute.studies.registry import KINDS
-from p2p_aios.errors import AiosError
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.process import ONE_THREAD
 from testnet.ensemble.ensemble import Stages
@@ -26,7 +24,6 @@ from testnet.folder.layout import (
     chain_id_of,
     runtime_folder,
 )
-from testnet.folder.opening import find_open_rpc
 
 AIOS: Final = python_command("p2p_aios.cli.main")
 WORKER: Final = python_command("p2p_aios.cli.worker.commands")
@@ -125,9 +122,6 @@ def _service(
     kept = {key: v for key, v in child_environment().items() if key not in FORGOTTEN}
     # The profile of the user may name the checkpoint of another chain.
     kept["AIOS_HOME"] = str(layout.home)
-    with suppress(AiosError):  # the node itself says what is wrong with its configuration
-        if find_open_rpc(layout, plan):
-            kept[CLOSED_START] = "1"
     if plan.search_path:
         kept["PYTHONPATH"] = os.pathsep.join(plan.search_path)
     return ServiceSpec(

@@ -15,7 +15,6 @@ from typing import Any, Final
 
 import trio
 
-from compute.cluster.api import describe_exposure
 from compute.contributor.refusals import LOGGED, NEUTRAL
 from compute.export.api import TrainedModel
 from compute.export.chain_api import describe_outcome, outcome_figures
@@ -94,8 +93,6 @@ async def run_training(
             opening = open_local_network(spec, lambda text: tell(note(text)))
             network = await stack.enter_async_context(opening)
             run, plan = TrainingRun(prepared, network, tell), network.plan
-            if plan.ray is not None:
-                tell(note(describe_exposure()))
             ready_s = round(trio.current_time() - begun_s, 1)
             figures = {"seconds": ready_s, "explorer": page_of(plan)}
             tell(ProgressEvent("ready", f"ready after {ready_s:.0f} s; {invite(plan)}", figures))

@@ -32,7 +32,6 @@ INTERNAL = {
     "AIOS_AGENT_SOCKET",
     "AIOS_RAY_FOLDER",
     "AIOS_RAY_LEAN",
-    "AIOS_RAY_CLOSED",
 }
 """Variables by which our processes know their own children."""
 OF_DOCKER = {"--build-arg", "--shm-size", "--stop-timeout", "--volumes"}

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from compute.cluster.environment import CLOSED_START, ensure_token, short_folder
+from compute.cluster.environment import ensure_token, short_folder
 from compute.cluster.raylet import Raylet, RayletConfig, head_arguments, raylet_environment
 from p2p_aios.system.children import PYTHON
 from testnet.folder.ports import choose_ports
@@ -55,8 +55,8 @@ assert peak < 48 << 20, peak
 
 
 def test_rows_stay_with_their_results_and_a_shuffle_is_not_paid_again(net, tmp_path):
-    # With the second variable, Ray takes the loopback address, and looks for no other.
-    variables = {CLOSED_START: "1", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
+    # With this variable, Ray takes the loopback address, and looks for no other.
+    variables = {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
     token, port, before = tmp_path / "token", choose_ports(1)[0], account(net)
     ensure_token(token)
     config = RayletConfig(short_folder(tmp_path), HOST, token, tmp_path / "log", 1, variables, True)

@@ -44,13 +44,6 @@ def test_without_a_testnet_every_command_says_how_to_make_one(
     assert "aios testnet up" in answer["error"]["message"]
 
 
-@pytest.mark.parametrize("options", [[], ["--no-ray"]])
-def test_up_says_what_ray_opens(capsys, monkeypatch, tmp_path: Path, options: list[str]) -> None:
-    monkeypatch.setattr("testnet.starting.run_attached", lambda *_: None)
-    assert main(["testnet", "up", "--nodes", "1", "--dir", str(tmp_path / "net"), *options]) == 0
-    assert ("all network interfaces" in capsys.readouterr().err) == (not options)
-
-
 def test_status_of_a_testnet_that_is_down(capsys: pytest.CaptureFixture[str], made: Layout) -> None:
     code, answer = run(capsys, "testnet", "status", "--dir", str(made.root))
     assert code == 3

@@ -16,7 +16,7 @@ from typing import Any, Final, cast
 import ray
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-from compute.cluster.environment import CONTRIBUTOR_LABEL
+from compute.cluster.environment import CONTRIBUTOR_LABEL, machine_address
 from compute.contributor.pool.actor import WorkActor, reserve_core
 from compute.contributor.pool.actors import PlacedActor, PoolMachine
 from p2p_aios.units import Cid
@@ -47,8 +47,8 @@ class RayMachines:
         if ray.get_runtime_context().get_node_id() not in nodes:
             os._exit(1)  # At a normal exit, Ray would wait for the lost cluster.
         cores = sorted(
-            (number, PoolMachine(id, node["NodeManagerHostname"], node["NodeManagerAddress"]))
-            for id, node in nodes.items()
+            (number, _machine_of(node))
+            for node in nodes.values()
             if self._contributor in (None, node["Labels"].get(CONTRIBUTOR_LABEL))
             for number in range(int(node["Resources"].get("CPU", 0)))
         )
@@ -83,6 +83,11 @@ class RayMachines:
                 self._is_awaited = bool(states & {"PENDING", "RESCHEDULING"})
             self._looked_s = time.monotonic()
         return self._is_awaited and time.monotonic() < self._looked_s + GIVE_WAY_S
+
+
+def _machine_of(node: dict[str, Any]) -> PoolMachine:
+    address = machine_address(node["NodeManagerAddress"], node["NodeName"])
+    return PoolMachine(node["NodeID"], node["NodeManagerHostname"], address)
 
 
 def _place(remote: Any, machine: PoolMachine) -> Any:

@@ -105,7 +105,6 @@ def up(
     aios testnet up --bitcoin ~/.bitcoin/regtest
     aios testnet up --allow-module nets.small:Net
     """
-    from compute.cluster.api import describe_exposure
     from testnet.starting import check_start, prepare_start
 
     layout = layout_at(root)
@@ -128,8 +127,6 @@ def up(
     )
     if opened:
         guests.warn_of_opening(opened.url, opened.certificate)
-    elif read_plan(layout).ray is not None:
-        warn(describe_exposure())
     _start(layout, is_detached=detach)
 
 

@@ -33,7 +33,11 @@ DashboardOption = Annotated[
 ]
 NodeIpOption = Annotated[
     str | None,
-    Option(metavar="IP", help="Address of this machine in the cluster. Default: found by itself."),
+    Option(
+        metavar="IP",
+        help="Address of this machine in the cluster; 127.0.0.2 closes Ray to other machines. "
+        "Default: found by itself.",
+    ),
 ]
 
 

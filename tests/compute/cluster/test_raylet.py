@@ -162,5 +162,6 @@ def test_the_end_of_a_raylet_is_told_by_its_cause(tmp_path: Path, words: str, ca
         address = f"127.0.0.1:{head.getsockname()[1]}"
         assert cause in find_cause(tmp_path, "raylet has ended\n", address, "127.0.0.9")
         (tmp_path / "raylet.out").write_text("Failed to connect to GCS, in an earlier start")
+        os.utime(tmp_path / "raylet.out", (0, 0))
         (tmp_path / "raylet.1.out").write_text(words)
         assert cause in find_cause(tmp_path, "raylet has ended\n", address, "127.0.0.9")

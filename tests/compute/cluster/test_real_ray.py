@@ -116,6 +116,8 @@ async def test_a_worker_starts_real_ray_to_which_its_machines_come_back(tmp_path
             while "CPU" not in as_user(address, token, "-m", "ray.scripts.scripts", "status"):
                 time.sleep(1)
             ports = {port for _, port in listeners(short_folder(tmp_path))}
+            hosts = {host.removeprefix("::ffff:") for host, _ in listeners(short_folder(tmp_path))}
+            assert hosts == {"127.0.0.1", "127.0.0.2"}, "it reaches its node over loopback"
             assert ports - set(MACHINE_PORTS) == {int(address.partition(":")[2])}
 
             with pytest.raises(Unavailable, match="ray_token_missing"):
@@ -145,7 +147,7 @@ def test_a_cluster_without_authentication_is_used_with_a_warning(tmp_path, capsy
         ),
     )
     watched = python_command("compute.cluster.parent_watch", "", "--", *start)
-    with running(*watched, RAY_AUTH_MODE="disabled", AIOS_RAY_CLOSED="1") as until:
+    with running(*watched, RAY_AUTH_MODE="disabled") as until:
         until("Ray runtime started")
         for given in (None, token):
             warn_if_unprotected(address, given)
@@ -166,8 +168,8 @@ def head(*options, **variables):
         yield json.loads(until('"ready"').splitlines()[-1]), folder
 
 
-def test_the_cluster_of_an_open_testnet_is_closed_and_survives_a_runtime_env():
-    with head(AIOS_RAY_LEAN="1", AIOS_RAY_CLOSED="1") as (told, folder):
+def test_the_cluster_of_a_testnet_is_closed_and_survives_a_runtime_env():
+    with head(AIOS_RAY_LEAN="1") as (told, folder):
         found = json.loads(as_user(told["address"], told["token_file"], "-c", PROGRAM))
         assert "runs no task with a runtime_env" in found["head"][0]
         hosts = {host.removeprefix("::ffff:") for host, _ in listeners(folder)}
