@@ -152,6 +152,13 @@ BENCHES: Final = {
         ),
         _beside("Source of another version of AIOS. Default: 0.12.0, if this is a clone."),
         _option("runs", int, "Runs of each command. Default: 3.", min=1),
+        _option(
+            "idle_s",
+            int,
+            "Measure instead the memory and processor time of the default testnet, when it is "
+            "ready, and so long after the README's jobs. Only --beside gives it a peer.",
+            min=1,
+        ),
     ),
     "join": Bench(
         "network.join",

@@ -24,6 +24,7 @@ from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.terminal import join_lines
 from testnet.data.census import LABEL, Census, invent_census, load_adult
 from testnet.lab.bench import Measured
+from testnet.lab.bench.idle_testnet import compare_idle
 from testnet.lab.bench.usage import watch_family
 
 SOURCE: Final = Path(__file__).parents[3]
@@ -47,8 +48,11 @@ def measure(
     beside: Path | None = None,
     runs: int = 3,
     report: Callable[[str], None] = lambda _: None,
+    idle_s: int | None = None,
 ) -> Measured:
     """Raises Unavailable(`testnet_failed`), and as `load_adult`."""
+    if idle_s is not None:
+        return compare_idle(SOURCE, beside, idle_s, report)
     census = invent_census() if data is None else load_adult(data / "adult")
     with TemporaryDirectory(prefix="aios-bench-") as folder:
         if (other := beside or _unpack_release(Path(folder))) is None:
