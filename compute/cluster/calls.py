@@ -12,7 +12,7 @@ from compute.cluster.computing import Compute, no_result, pack_order
 from compute.cluster.environment import ACTOR_PREFIX, NAMESPACE, actor_name
 from compute.cluster.held_blobs import HeldBlobs
 from compute.cluster.judges import JudgePool
-from compute.cluster.requests import ClusterHandler
+from compute.cluster.requests import ClusterHandler, is_standing_work
 from p2p_aios.codec import schema
 from p2p_aios.codec.cbor import MESSAGE_BYTES_MAX
 from p2p_aios.crypto.keys import format_address
@@ -81,6 +81,7 @@ class Cluster:
         except (TimeoutError, ray.exceptions.RayError, RuntimeError):
             return False
         self._judges.follow(nodes)
+        self._blobs.drop_idle()
         return any(node["NodeID"] == self._node_id and node["Alive"] for node in nodes)
 
     async def compute(
@@ -93,8 +94,12 @@ class Cluster:
         order = pack_order(work, request)
         try:
             async with asyncio.timeout(timeout_s):
+                if is_standing_work(request):  # No actor should have to stay for that.
+                    return await asyncio.to_thread(work, request, inputs)
                 if isinstance(request, OpenBases):  # It must be able to judge without the others.
-                    return await self._judges.compute_here(order, inputs)
+                    opened = await self._judges.compute_here(order, inputs)
+                    self._judges.renew_own()  # Models and kernels are on disk now.
+                    return opened
                 return await self._judges.compute(order, inputs, timeout_s)
         except TimeoutError:
             raise no_result(timeout_s) from None

@@ -1,12 +1,14 @@
 """The blobs that a node has sent to its gateway, for calls that name them."""
 
 import asyncio
+import time
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.system.idle import idle_s
 from p2p_aios.types.batches import PART_BYTES_MAX
 from p2p_aios.types.engines import brought_inputs_max
 from p2p_aios.types.gateway import Answered, Done, SentBlob
@@ -26,6 +28,7 @@ class HeldBlobs:
         self._carry = carry
         self._blobs: OrderedDict[Cid, tuple[Any, int]] = OrderedDict()
         self._awaited: Sequence[Cid] = ()
+        self._used_s: dict[Cid, float] = {}
 
     async def store(self, blobs: Sequence[SentBlob]) -> Answered[Done]:
         """Raises Invalid(`blob_mismatch`)."""
@@ -33,6 +36,7 @@ class HeldBlobs:
         held = await asyncio.to_thread(lambda: [self._hold(blob) for blob in fresh])
         for blob, value in zip(fresh, held, strict=True):
             self._blobs[blob.cid] = (value, len(blob.data))
+            self._used_s[blob.cid] = time.monotonic()
         self._trim([cid for cid in self._blobs if cid in self._awaited], AWAITED_BYTES_MAX)
         self._trim([cid for cid in self._blobs if cid not in self._awaited], BLOBS_BYTES_MAX)
         return Answered(Done())
@@ -47,7 +51,14 @@ class HeldBlobs:
             )
         for cid in cids:
             self._blobs.move_to_end(cid)
+            self._used_s[cid] = time.monotonic()
         return [self._blobs[cid][0] for cid in cids]
+
+    def drop_idle(self) -> None:
+        since_s = time.monotonic() - idle_s()
+        for cid in [cid for cid, used_s in self._used_s.items() if used_s < since_s]:
+            del self._used_s[cid]
+            self._blobs.pop(cid, None)
 
     def _trim(self, cids: Sequence[Cid], bytes_max: int) -> None:
         kept = sum(self._blobs[cid][1] for cid in cids)

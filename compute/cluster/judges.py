@@ -2,11 +2,13 @@
 
 These are its own, the head, and those of `aios worker attach`: never a contributor's. Only results
 count from the other machines. If one refuses, fails or is slow, the validator's own decides.
-The actors reserve no cores, because a verdict has a deadline.
+The actors reserve no cores, because a verdict has a deadline. Idle ones end, since only the end
+of a process frees its libraries and kernels.
 """
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -16,9 +18,10 @@ import ray
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 from compute.cluster.computing import COMPUTED_AT_ONCE, ComputingActor, open_result
-from compute.cluster.environment import CONTRIBUTOR_LABEL, ROLE_LABEL
+from compute.cluster.environment import CONTRIBUTOR_LABEL, ROLE_LABEL, machine_address
 from p2p_aios import __version__
 from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.system.idle import idle_s
 from p2p_aios.types.gateway import FURTHER_PLACES_MAX, Answered
 
 TRUSTED_ROLES: Final = ("head", "owner")
@@ -43,6 +46,8 @@ class _JudgingMachine:
     """How many actors have started, busy or not."""
     used_s: float = 0.0
     rests_until_s: float = 0.0
+    unloads_s: float = math.inf
+    """When its actors are replaced."""
 
 
 class JudgePool:
@@ -50,14 +55,15 @@ class JudgePool:
 
     def __init__(self, node_id: str, warm_ups: Iterable[Callable[[], None]]) -> None:
         self._node_id, self._warm_ups = node_id, tuple(warm_ups)
-        self._own = _start_actor(node_id)
-        for warm_up in self._warm_ups:
-            self._own.warm_up.remote(warm_up)
+        self._own: Any = None
+        """The actor on the validator's own machine. None while nothing needs it."""
+        self._own_ends_s = 0.0
         self._own_calls = 0
         self._own_used_s = 0.0
         self._others: dict[str, _JudgingMachine] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._stepping_in = asyncio.Semaphore(COMPUTED_AT_ONCE - 2)
+        self._warm_own()
 
     @property
     def further_places(self) -> int:
@@ -67,8 +73,10 @@ class JudgePool:
         """nodes: all of the cluster, as `ray.nodes` gives them."""
         trusted = {node["NodeID"]: node for node in nodes if node["Alive"] and _is_trusted(node)}
         self._others = {id: machine for id, machine in self._others.items() if id in trusted}
+        self._unload_idle()
         for id in trusted.keys() - self._others.keys() - {self._node_id}:
-            self._others[id] = machine = _JudgingMachine(trusted[id]["NodeManagerAddress"])
+            name = machine_address(trusted[id]["NodeManagerAddress"], trusted[id]["NodeName"])
+            self._others[id] = machine = _JudgingMachine(name)
             for _ in range(min(MACHINE_ACTORS_MAX, int(trusted[id]["Resources"].get("CPU", 0)))):
                 self._keep(asyncio.create_task(self._add_actor(machine, id)))
 
@@ -77,6 +85,7 @@ class JudgePool:
         if (machine := self._choose()) is None:
             return await self.compute_here(order, inputs)
         machine.used_s = time.monotonic()
+        machine.unloads_s = machine.used_s + idle_s()
         there = asyncio.create_task(_compute_there(machine, machine.idle.pop(), order, inputs))
         self._keep(there)
         await asyncio.wait([there], timeout=timeout_s * PATIENCE_SHARE)
@@ -96,12 +105,46 @@ class JudgePool:
         self._own_calls += 1
         self._own_used_s = time.monotonic()
         try:
-            return open_result(await self._own.compute.remote(order, *inputs))
+            return open_result(await self._wake_own().compute.remote(order, *inputs))
         except ray.exceptions.RayError as error:
             why = f"the computing process died: {type(error).__name__}"
             raise Unavailable("panel_gone", why) from None
         finally:
             self._own_calls -= 1
+            self._own_ends_s = time.monotonic() + idle_s()
+
+    def renew_own(self) -> None:
+        """Drop what the validator's own actor has loaded, unless it is busy."""
+        if self._end_own():
+            self._warm_own()
+
+    def _warm_own(self) -> None:
+        for warm_up in self._warm_ups:
+            self._wake_own().warm_up.remote(warm_up)
+
+    def _wake_own(self) -> Any:
+        if self._own is None:
+            self._own, self._own_ends_s = _start_actor(self._node_id), time.monotonic() + idle_s()
+        return self._own
+
+    def _end_own(self) -> bool:
+        if self._own is None or self._own_calls:
+            return False
+        ray.kill(self._own)
+        self._own = None
+        return True
+
+    def _unload_idle(self) -> None:
+        """Another machine is forgotten here, so that `follow` gives it new actors."""
+        now_s = time.monotonic()
+        if now_s >= self._own_ends_s:
+            self._end_own()
+        for id, machine in list(self._others.items()):
+            is_free = len(machine.idle) == machine.places and machine.rests_until_s <= now_s
+            if now_s >= machine.unloads_s and is_free:
+                del self._others[id]
+                for actor in machine.idle:
+                    ray.kill(actor)
 
     def _choose(self) -> _JudgingMachine | None:
         """The free machine whose last work is longest ago. None is the validator's own."""

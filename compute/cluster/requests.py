@@ -6,6 +6,7 @@ from typing import Any, Final, Protocol
 from compute.cluster.afresh import FreshWork
 from compute.cluster.computing import Compute, NamedWork
 from p2p_aios.types.answers import RepeatAnswer, RepeatBrought
+from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import (
     Answered,
     Call,
@@ -53,6 +54,11 @@ def computed(work: Compute) -> ClusterHandler:
         return await backend.compute(work, request, inputs, timeout_s)
 
     return handle
+
+
+def is_standing_work(request: WorkRequest) -> bool:
+    """Whether it is the audit of a standing job, which takes milliseconds and needs no model."""
+    return isinstance(request, RepeatJob) and request.kind is JobKind.STANDING
 
 
 async def _pong(

@@ -7,6 +7,7 @@ from typing import Final
 
 import trio
 
+from compute.cluster.environment import is_lean_start
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.config import SiteConfig
 from compute.contributor.data.origin import DataOrigin
@@ -56,6 +57,8 @@ class RunningSite:
         """Warm up and measure the speed. Parts can come as soon as the offer is registered."""
         if self.policy.batches and os.environ.get(WARM_UP) != "0":
             await self._warm_up()
+            if is_lean_start():  # The kernels are on disk now, and a testnet should be small.
+                self.agent.pool.rest()
         return replace(self.offer, speed=await trio.to_thread.run_sync(measure_speed))
 
     def introduce(self) -> None:

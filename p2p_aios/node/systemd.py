@@ -12,6 +12,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.node.config import NodeConfig, load_config
 from p2p_aios.node.identity import CREDENTIAL
 from p2p_aios.system.children import bare_environment, python_command
+from p2p_aios.system.idle import IDLE_VARIABLE
 
 TEMPORARY: Final = (Path("/tmp"), Path("/var/tmp"))
 FREE_PORT_MIN: Final = 1024
@@ -24,7 +25,7 @@ CACHE_VARIABLES: Final = ("HF_HUB_CACHE", "HF_HOME", "XDG_CACHE_HOME")
 """The first that is set says where pretrained models are kept."""
 WORKER_VARIABLES: Final = (
     *("AIOS_HOME", "AIOS_PROFILE", "AIOS_RPC", "AIOS_KEY", "AIOS_CHECKPOINT", "AIOS_CA_FILE"),
-    *("SSL_CERT_FILE", "NO_PROXY", "no_proxy", *PUBLIC_VARIABLES, *CACHE_VARIABLES),
+    *("SSL_CERT_FILE", "NO_PROXY", "no_proxy", IDLE_VARIABLE, *PUBLIC_VARIABLES, *CACHE_VARIABLES),
 )
 
 _UNIT: Final = """\

@@ -4,6 +4,7 @@ The head has two cores, an attached machine one, and a contributor's machine two
 """
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -19,6 +20,7 @@ import trio
 
 from compute.batch.encryption import PartCipher, encrypt_model
 from compute.batch.parts import decode_results, encode_results, encode_rows
+from compute.cluster import ray_files
 from compute.cluster.environment import ensure_token
 from compute.cluster.leftovers import processes_of
 from compute.cluster.parent_watch import NICENESS
@@ -45,13 +47,14 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.work.gateway import GatewayConfig, Inputs, open_gateway
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.part_keys import JobKey
+from p2p_aios.system.idle import IDLE_VARIABLE
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import AuditPart, PartChecked, RepeatAfresh
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.units import ZERO_HASH
 from tests.compute.contributor import planned_parts
-from tests.compute.contributor.held_parts import check_overtaking, frozen
+from tests.compute.contributor.held_parts import check_overtaking, frozen, until
 from tests.compute.contributor.test_batch_worker import PART, ROWS, make_part
 from tests.compute.contributor.test_standalone import CAROL, open_rig
 from tests.live.test_gateway_ray import BASE, SHARD, SPEC, TASK_SPEC, WAIT_S, judge_by, load_from
@@ -340,6 +343,54 @@ def test_audits_and_judging_spread_over_the_operators_machines_and_no_contributo
                 await until_places(gateway, 0)
 
     trio.run(run)
+
+
+def test_idle_judges_end_or_are_replaced_and_judge_again(machines, monkeypatch):
+    monkeypatch.setenv(IDLE_VARIABLE, "1")
+    machines.add(ATTACHED, 1, owner_arguments, ADDRESS)
+    config = GatewayConfig(machines.root / "idle.log", (ADDRESS, HEAD, str(machines.token)))
+
+    def judges(ip):
+        return machines.pids(ip, b"ray::ComputingActor")
+
+    async def wait(holds):
+        with trio.fail_after(WAIT_S):
+            while not holds():
+                await trio.sleep(0.1)
+
+    async def run():
+        await wait(lambda: not judges(ATTACHED))
+        async with open_gateway(config) as gateway:
+            await wait(lambda: gateway.further_places() == 1)
+            first = judges(ATTACHED)
+            for _ in range(2):  # They take turns.
+                await judge_a_round(gateway)
+            await wait(lambda: judges(ATTACHED) - first and not judges(ATTACHED) & first)
+            await wait(lambda: not judges(HEAD))
+            for _ in range(2):
+                await judge_a_round(gateway)
+
+    trio.run(run)
+
+
+def test_the_logs_of_ended_drivers_and_actors_go_and_those_of_running_ones_stay(
+    machines, monkeypatch
+):
+    monkeypatch.setattr(ray_files, "ENDED_FILES_MAX", 0)
+    machines.work_until()
+    ended = machines.pids(HEAD) | {machines.worker._calls.child.process.pid}
+    machines.worker.close()
+    until(lambda: not any(Path("/proc", str(pid)).exists() for pid in ended))
+    machines.work_until()
+
+    def with_logs():
+        names = [path.name for path in ray_files.logs_of(machines.root / HEAD).rglob("*")]
+        return {int(number) for name in names for number in re.findall(r"[-_](\d+)\.", name)}
+
+    assert ended <= with_logs()
+    ray_files.drop_ended_logs(machines.root / HEAD)
+    assert not ended & with_logs()
+    assert machines.pids(HEAD) <= with_logs()
 
 
 def test_a_dead_head_is_named(machines):

@@ -57,6 +57,10 @@ class PipedCalls:
         for loop in (self._send, self._receive):
             Thread(target=loop, daemon=True).start()
 
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._calls)
+
     def call(self, method: str, *arguments: object) -> Future[bytes]:
         call = Future[bytes]()
         with self._lock:

@@ -15,6 +15,7 @@ from compute.contributor.pool.pipes import PipedCalls, explain_exit
 from compute.contributor.trainings.store import TrainingStore
 from compute.models.overtime import check_overtime
 from p2p_aios.errors import Trait, Unavailable
+from p2p_aios.system.idle import IdleTimer
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
@@ -51,7 +52,10 @@ class JoinedMachine:
 
 
 class WorkPool:
-    """The worker's end of the pool, for any thread. The child starts with the first call."""
+    """The worker's end of the pool, for any thread.
+
+    The child starts with the first call, and ends with its actors and models when it is idle.
+    """
 
     actor_module = "compute.contributor.pool.actor"
     """The program of an actor without Ray."""
@@ -67,6 +71,7 @@ class WorkPool:
         self._lock = Lock()
         self._calls: PipedCalls | None = None
         self._dropped_s: dict[Future[bytes], float] = {}
+        self._idle = IdleTimer(self.rest)
 
     def answer(
         self, part: EnginePart, inputs: Sequence[bytes], key: "PartKey | None" = None
@@ -110,7 +115,15 @@ class WorkPool:
                 setup = self._consent, self.cluster, self.machine, self._folder, self.actor_module
                 child = PipedChild(CHILD, **ONE_THREAD)
                 self._calls = PipedCalls(child, setup, BLOB_BYTES_MAX, self._explain_end)
-            return self._calls.call(method, *arguments)
+            call = self._calls.call(method, *arguments)
+        call.add_done_callback(lambda _: self._idle.note_use())
+        return call
+
+    def rest(self) -> None:
+        """End the child and its actors, unless they have work."""
+        with self._lock:
+            if self._calls is not None and not self._calls.is_busy:
+                self.close()
 
     def drop(self, call: Future[bytes]) -> None:
         """Stop a calculation for which nobody waits. The child stays."""

@@ -1,6 +1,7 @@
 """The RPC process's side of the job service. `types.node_jobs` has their protocol.
 
-The child starts with the first call, or at once if jobs are unfinished. Only it opens the wallet.
+The child starts with the first call, or at once if jobs are unfinished, and ends when it is idle.
+Only it opens the wallet.
 """
 
 import fcntl
@@ -23,6 +24,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable, require
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.node.supervision import Supervisor
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.idle import idle_s
 from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.types.node_jobs import (
@@ -60,6 +62,7 @@ class JobChild:
         self._settings = settings
         self._broken_uploads = list(self.folder.glob(f"{DRAFT_PREFIX}*"))
         self._needed = trio.Event()
+        self._asked_s, self._askers = 0.0, 0
         self._numbers = itertools.count()
         # Without a buffer: a call that gives up while the child starts must order nothing later.
         self._calls, self._unsent = trio.open_memory_channel[
@@ -74,6 +77,14 @@ class JobChild:
         if len(call) > JOB_FRAME_BYTES_MAX:
             raise Invalid("job_too_large", "the rows are too large; upload them as a file")
         self._needed.set()
+        self._askers += 1
+        try:
+            return await self._await_answer(question, number, call)
+        finally:
+            self._askers -= 1
+            self._asked_s = trio.current_time()
+
+    async def _await_answer(self, question: JobQuestion, number: int, call: bytes) -> JobAnswer:
         reply, replies = trio.open_memory_channel[JobAnswer](1)
         await self._calls.send((number, call, reply))
         try:
@@ -95,8 +106,22 @@ class JobChild:
         """Run until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._sweep)
-            await self._needed.wait()
-            await Supervisor("job service", self._start, self._serve).run()
+            while True:
+                await self._needed.wait()
+                async with trio.open_nursery() as service:
+                    service.start_soon(Supervisor("job service", self._start, self._serve).run)
+                    await self._await_idle()
+                    self._needed = trio.Event()
+                    service.cancel_scope.cancel()
+                log.info("the job service ends, since it is idle")
+
+    async def _await_idle(self) -> None:
+        """Return when no job is unfinished, and nobody has called for a while."""
+        busy_s = trio.current_time()
+        while trio.current_time() < max(busy_s, self._asked_s) + idle_s() or self._askers:
+            await trio.sleep(idle_s() / 10)
+            if await trio.to_thread.run_sync(_has_unfinished, self.folder):
+                busy_s = trio.current_time()
 
     async def _sweep(self) -> None:
         for draft in self._broken_uploads:
@@ -183,6 +208,11 @@ def sweep_jobs(root: Path) -> bool:
         if not (folder / ENDED).exists() or _is_older(folder, UNUSED_DAYS):
             shutil.rmtree(folder)
     return has_unfinished
+
+
+def _has_unfinished(root: Path) -> bool:
+    jobs = (it for it in root.glob("*/") if not it.name.startswith((UPLOAD_PREFIX, DRAFT_PREFIX)))
+    return not all((folder / ENDED).exists() for folder in jobs)
 
 
 def _is_older(folder: Path, days: int) -> bool:

@@ -1,12 +1,14 @@
 """The room of a gateway for the blobs of calls."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
 from compute.cluster import held_blobs
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Unavailable
+from p2p_aios.system.idle import IDLE_S
 from p2p_aios.types.gateway import SentBlob
 
 
@@ -27,3 +29,17 @@ def test_a_call_beyond_the_usual_room_succeeds_when_it_is_repeated(monkeypatch):
     for _ in range(2):
         with pytest.raises(Unavailable, match="blob_missing"):
             send([*model, b"d", b"e", b"f"])
+
+
+def test_only_blobs_that_no_call_has_used_lately_are_dropped(monkeypatch):
+    now = [0]
+    monkeypatch.setattr(held_blobs, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    held = held_blobs.HeldBlobs(bytes)
+    asyncio.run(held.store([SentBlob(cid_of(blob), blob) for blob in (b"old", b"used")]))
+    now[0] = IDLE_S
+    held.find([cid_of(b"used")])
+    now[0] += 1
+    held.drop_idle()
+    assert held.find([cid_of(b"used")]) == [b"used"]
+    with pytest.raises(Unavailable, match="blob_missing"):
+        held.find([cid_of(b"old")])

@@ -5,6 +5,7 @@ import signal
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from compute.contributor.batches.activity import read_activity
@@ -13,6 +14,7 @@ from compute.contributor.site import WARMING_S_MAX
 from compute.contributor.trainings.parts import TrainingParts
 from compute.models.overtime import dropping_when
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.idle import IDLE_VARIABLE
 from p2p_aios.types.pretrained import AllowedBases
 from tests.compute.contributor.held_parts import WAIT_S, check_overtaking, frozen, of_batch, until
 from tests.compute.contributor.planned_parts import fetch, first_part, small_plan
@@ -66,6 +68,25 @@ def test_the_first_part_gets_the_actor_of_the_warm_up(rig):
     (warm,) = rig.actors()
     assert rig.begin().result(WAIT_S) == rig.output
     assert rig.actors() == {warm}
+
+
+def test_an_idle_pool_ends_its_processes_but_never_a_part(rig, monkeypatch):
+    monkeypatch.setenv(IDLE_VARIABLE, "1")
+    call = rig.begin()
+    child, actor = rig.child, rig.new_actor([])
+    with frozen([actor]):
+        rig.pool.rest()
+    assert call.result(WAIT_S) == rig.output
+    until(lambda: child.poll() is not None and not processes_running([actor]))
+    assert rig.begin(1).result(WAIT_S) == rig.output
+
+
+def processes_running(pids):
+    states = []
+    for pid in pids:
+        with suppress(psutil.NoSuchProcess):
+            states.append(psutil.Process(pid).status())
+    return any(state != psutil.STATUS_ZOMBIE for state in states)
 
 
 def test_slow_loads_get_four_actors_and_a_dropped_one_makes_room(rig):
