@@ -99,7 +99,7 @@ def _start_at_once(self: node.Node, *arguments: object, **options: object) -> No
     if is_lean_start():
         idle.append(ENVIRONMENT_AGENT)
         start_refusing(given.node_ip_address, given.runtime_env_agent_port)
-    if self.head and given.node_ip_address == LOCALHOST:
+    if given.node_ip_address == LOCALHOST and self.head:
         start_relay(given.node_name, given.gcs_server_port)
     for name, port in ports.items():
         _RAYLET.persist_port(self.get_session_dir_path(), self._node_id, name, port)

@@ -40,6 +40,7 @@ from compute.cluster.raylog import find_cause, find_mismatch, last_words, read_s
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.system.children import child_environment, python_command
+from p2p_aios.system.disk import bound_log
 from p2p_aios.system.process import ending_signals
 
 LEAN_STORE_BYTES: Final = 80_000_000
@@ -189,6 +190,7 @@ class Raylet:
         place = (f"--node-ip-address={node_ip}", f"--node-name={node_ip}")
         arguments = ("--block", *self._arguments, *place, *port_arguments())
         ray = python_command("compute.cluster.ray_start", *arguments)
+        bound_log(self._config.log_file)
         self._log_start = size_of(self._config.log_file)
         with self._config.log_file.open("ab") as output:
             self._process = subprocess.Popen(
@@ -274,7 +276,7 @@ async def supervise_raylet(
             await trio.to_thread.run_sync(raylet.start)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(come_up)
-                nursery.start_soon(_tend_files, raylet.config.folder)
+                nursery.start_soon(_tend_files, raylet.config)
                 outage = await _await_end(raylet)
                 nursery.cancel_scope.cancel()
             mismatch = await trio.to_thread.run_sync(raylet.find_mismatch)
@@ -292,11 +294,12 @@ async def supervise_raylet(
         await trio.sleep(pause_s)
 
 
-async def _tend_files(folder: Path) -> None:
-    with sparing(folder):
+async def _tend_files(config: RayletConfig) -> None:
+    with sparing(config.folder):
         while True:
             await trio.sleep(SWEEP_S)
-            await trio.to_thread.run_sync(drop_ended_logs, folder)
+            await trio.to_thread.run_sync(drop_ended_logs, config.folder)
+            await trio.to_thread.run_sync(bound_log, config.log_file)
 
 
 async def _await_address(raylet: Raylet, tell: OnDown, told: Unavailable | None) -> None:

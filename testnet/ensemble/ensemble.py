@@ -21,11 +21,12 @@ from testnet.ensemble.state import EnsembleState, ServiceState, read_state, writ
 from testnet.folder.layout import Layout, Plan
 
 TEND_S: Final = 1.0
-"""Longest time between two updates of the state file and two checks of the logs' sizes."""
+"""Longest time between two looks at the state, and two checks of the logs' sizes."""
 STATE_GAP_S: Final = 0.05
 """Changes within this time are written together."""
 LEADERS_S: Final = 2.0
-"""Time between two searches for sessions of the testnet's processes."""
+"""Time between two searches for sessions of the testnet's processes, while it starts."""
+READY_LEADERS_S: Final = 10.0
 LEADERS_MAX: Final = 512
 
 Stages = Sequence[Sequence[ServiceSpec]]
@@ -116,10 +117,12 @@ class Ensemble:
         await sweep(self.plan.id, leaders=leaders, grace_s=ORPHAN_GRACE_S)
 
     async def _tend(self, scope: trio.CancelScope) -> None:
+        written = None
         while self.layout.plan_file.exists():
             self._changed = trio.Event()
             self._note_leaders()
-            write_state(self.layout, self.state())
+            if (state := self.state()) != written or not self.layout.state_file.exists():
+                write_state(self.layout, written := state)
             for service in self.services:
                 bound_log(service.spec.log)
             bound_log(self.layout.log("supervisor"))
@@ -134,7 +137,8 @@ class Ensemble:
     def _note_leaders(self) -> None:
         """Remember our sessions: later, the marked process of a session may be dead."""
         now_s = trio.current_time()
-        if now_s < self._noted_s + LEADERS_S:
+        pause_s = READY_LEADERS_S if self.ready.is_set() else LEADERS_S
+        if now_s < self._noted_s + pause_s:
             return
         self._noted_s = now_s
         seen = {row.id for row in find_processes(self.plan.id) if row.is_leader}

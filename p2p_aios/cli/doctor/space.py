@@ -135,7 +135,7 @@ def _list_node(config: NodeConfig) -> Iterator[Place]:
 
 
 def _list_ray(temporary: Path) -> Iterator[Place]:
-    bound = "the files of Ray, deleted when it stops"
+    bound = "the files of Ray, with 2 MiB of each log at most, deleted when it stops"
     if disk.is_in_memory(temporary):
         bound += "; this file system is memory, and no disk"
     for folder in _list_folders(temporary):
