@@ -128,4 +128,7 @@ async def test_a_chain_without_agents_and_studies_says_so(tmp_path):
             await see(browser, "This chain has no agents")
             await visit(browser, "studies")
             await see(browser, "This chain has no studies")
+            await visit(browser, "")
+            await see(browser, "No worker has joined yet")
+            assert await browser.run("document.querySelector('[role=alert]')") is None
             assert browser.complaints == []

@@ -153,10 +153,10 @@ async def test_a_page_that_stays_open_does_not_grow(tmp_path: Path) -> None:
         await make_blocks(solo, 130)
         await browser.send("Page.navigate", url=served.url)
         await browser.until(f"{HEIGHTS}[0] === 130")
-        # The checks have begun. Each epoch reads the committee again, and its mark comes last.
+        # The checks have begun. Each epoch reads the committee again, and marks come last.
         is_whole = (
             "document.querySelector('.chain a') && !document.querySelector('main [role=status]')"
-            " && document.querySelector('section:has(.seats li) h2 .mark')"
+            " && document.querySelectorAll('.card h2 .mark').length === 6"
         )
         await browser.until(f"{is_whole} && (window.elements = {count})")
         await make_blocks(solo, 150)

@@ -18,7 +18,7 @@ from tests.explorer.visiting import browsing, needs_chromium
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import Founders
 from tests.rpc.serving import serving
-from tests.rpc.world import make_blocks, open_world
+from tests.rpc.world import await_histories, keeping_histories, make_blocks, open_world
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone, needs_chromium]
 
@@ -56,10 +56,12 @@ async def test_the_bench_loads_and_asks_what_the_page_does(
 
     async with (
         open_world() as solo,
-        browsing(tmp_path) as browser,
+        keeping_histories(solo, tmp_path / "index"),
+        browsing(tmp_path / "browser") as browser,
         serving(backend=solo, routes=explorer_routes()) as served,
     ):
         await make_blocks(solo, 1)
+        await await_histories(solo)
         await browser.send("Page.addScriptToEvaluateOnNewDocument", source=RECORD)
         await browser.send("Page.navigate", url=served.url)
         await live(solo)

@@ -1,45 +1,72 @@
 // Small charts as SVG. The curves of a learning task are drawn by uPlot: see `curves.js`.
 
+import { count, duration } from "./format.js";
 import { html } from "./view.js";
 
 const HEIGHT = 96;
 const STEP = 10;
 const GAP = 3;
 /** Room above the tallest bar, so that a steady chain looks calm. */
-const HEADROOM = 1.3;
+const HEADROOM = 1.1;
+
+/** Marks at even distances below a chart, from its left edge to its right one. */
+export const Scale = ({ marks }) => html`<div class="scale" aria-hidden="true">${marks.map((mark) => html`<span>${mark}</span>`)}</div>`;
+
+/** A chart with its scales. `up` has the marks of the values from the lowest one on, and `across` those below. */
+const Scaled = ({ up, across, children }) => html`
+  <div class="scaled">
+    <div class="scale upright" aria-hidden="true">${up.map((mark) => html`<span>${mark}</span>`)}</div>
+    ${children}
+    <${Scale} marks=${across} />
+  </div>
+`;
+
+/** The lines at the bottom, the middle and the top of a chart. */
+const Grid = ({ width }) => [0, HEIGHT / 2, HEIGHT].map((y) => html`<line x1="0" x2=${width} y1=${y} y2=${y} />`);
+
+/** The next of 1, 2, 4, 6, 8, 10, 20 and so on: their halves are round too. */
+function roundUp(value) {
+  const power = 10 ** Math.floor(Math.log10(value));
+  return power * [1, 2, 4, 6, 8, 10].find((factor) => power * factor >= value);
+}
 
 /**
- * One bar a value, the newest at the right. `points` are {key, value, title}; `label` says in words
- * what a person sees who cannot look.
+ * A duration for each of the last `room` blocks. `points` are {height, value} with milliseconds, ascending;
+ * `label` says in words what a person sees who cannot look.
  */
 export function Bars({ points, room, label }) {
   if (points.length === 0) return html`<p class="bars empty">There is nothing to show yet.</p>`;
-  const most = Math.max(...points.map((each) => each.value), 1) * HEADROOM;
-  const first = room - points.length;
+  const most = roundUp(Math.max(...points.map((each) => each.value), 1) * HEADROOM);
+  const first = Math.max(1, points.at(-1).height - room + 1);
+  const name = (ms) => (most < 1_000 ? `${count(ms)} ms` : `${count(ms / 1_000)} s`);
   return html`
-    <svg class="bars" viewBox=${`0 0 ${room * STEP} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label=${label}>
-      ${points.map(({ key, value, title }, index) => {
-        const tall = Math.max(2, (HEIGHT * value) / most);
-        return html`
-          <rect key=${key} x=${(first + index) * STEP} y=${HEIGHT - tall} width=${STEP - GAP} height=${tall}>
-            <title>${title}</title>
-          </rect>
-        `;
-      })}
-    </svg>
+    <${Scaled} up=${[0, most / 2, most].map(name)} across=${[first, first + room - 1].map((height) => `Block ${count(height)}`)}>
+      <svg class="bars" viewBox=${`0 0 ${room * STEP} ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label=${label}>
+        <${Grid} width=${room * STEP} />
+        ${points.filter(({ height }) => height >= first).map(({ height, value }) => {
+          const tall = Math.max(2, (HEIGHT * value) / most);
+          return html`
+            <rect key=${height} x=${(height - first) * STEP} y=${HEIGHT - tall} width=${STEP - GAP} height=${tall}>
+              <title>Block ${height}: ${duration(value)}</title>
+            </rect>
+          `;
+        })}
+      </svg>
+    <//>
   `;
 }
 
-/** A line without axes, for a first look; `values` from 0 to 1. */
-export function Spark({ values, room, label }) {
-  const x = (index) => (index * 100) / Math.max(1, room - 1);
-  const y = (value) => 30 - 28 * value;
-  const line = values.map((value, index) => `${x(index).toFixed(2)},${y(value).toFixed(2)}`).join(" ");
+/** A small line over the rounds from `first` to `last`. `points` are {round, value}, with values from 0 to 1; `up` names these. */
+export function Spark({ points, first, last, up, label }) {
+  const x = (round) => (100 * (round - first)) / Math.max(1, last - first);
+  const line = points.map(({ round, value }) => `${x(round).toFixed(2)},${(HEIGHT * (1 - value)).toFixed(2)}`).join(" ");
   return html`
-    <svg class="spark" viewBox="0 0 100 32" preserveAspectRatio="none" role="img" aria-label=${label}>
-      <line x1="0" x2="100" y1="30" y2="30" />
-      <polyline points=${line} />
-    </svg>
+    <${Scaled} up=${up} across=${[...new Set([first, last])].map((round) => `Round ${round}`)}>
+      <svg class="spark" viewBox=${`0 0 100 ${HEIGHT}`} preserveAspectRatio="none" role="img" aria-label=${label}>
+        <${Grid} width=${100} />
+        <polyline points=${line} />
+      </svg>
+    <//>
   `;
 }
 

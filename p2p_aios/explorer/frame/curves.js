@@ -5,6 +5,8 @@ import { html } from "./view.js";
 
 /** Between the marks below the curves: there are no half rounds. */
 export const ROUND_STEPS = [1, 2, 5, 10, 20, 50, 100];
+/** For a single round, uPlot would show a hundred. */
+export const ROUND_SCALE = { time: false, range: (_, first, last) => [first, Math.max(last, first + 1)] };
 
 /** `rounds`, `results` (RMSE, or accuracy in percent) and `loss` are lists of the same length. */
 export const Curves = ({ rounds, results, loss, isRegression }) => html`
@@ -17,14 +19,13 @@ export const points = { show: (plot) => plot.data[0].length < 3, size: 7 };
 
 function describe(colour, isRegression) {
   const text = (value) => (isRegression ? value.toPrecision(4) : `${value.toFixed(1)} %`);
-  const axis = axisIn(colour);
   return {
-    scales: { x: { time: false }, result: isRegression ? {} : { range: [0, 100] } },
+    scales: { x: ROUND_SCALE, result: isRegression ? {} : { range: [0, 100] } },
     cursor: { points: { size: 7 } },
     axes: [
-      { ...axis, incrs: ROUND_STEPS },
-      { ...axis, scale: "result", values: (_, ticks) => ticks.map((each) => (isRegression ? String(each) : `${each} %`)) },
-      { ...axis, scale: "loss", side: 1, grid: { show: false } },
+      { ...axisIn(colour, "Round"), size: 30, incrs: ROUND_STEPS },
+      { ...axisIn(colour, isRegression ? "RMSE, in the unit of the label" : "Accuracy, %"), scale: "result" },
+      { ...axisIn(colour, "Mean loss of a row"), scale: "loss", side: 1, grid: { show: false } },
     ],
     series: [
       { label: "Round" },

@@ -1,7 +1,7 @@
 // The gaps between the groups of each sensitive column, over the rounds of a task.
 
 import { makeReport } from "../proof/fairness.js";
-import { points, ROUND_STEPS } from "./curves.js";
+import { points, ROUND_SCALE, ROUND_STEPS } from "./curves.js";
 import { millionths } from "./format.js";
 import { axisIn, Lines } from "./lines.js";
 import { html, useMemo } from "./view.js";
@@ -29,15 +29,17 @@ export function GapCurves({ terms, objective, rounds }) {
 }
 
 function describe(colour) {
-  const axis = axisIn(colour);
   const bound = { class: "unlisted", width: 0, points: { show: false } };
   const value = (plot, gap, line, round) => (
     gap == null ? "unknown" : `${millionths(gap)} (${millionths(plot.data[line + 2][round])}–${millionths(plot.data[line + 1][round])})`
   );
   return {
-    scales: { x: { time: false }, y: { range: (_, __, most) => [0, 1.1 * most] } },
+    scales: { x: ROUND_SCALE, y: { range: (_, __, most) => [0, 1.1 * most] } },
     cursor: { points: { show: false } },
-    axes: [{ ...axis, incrs: ROUND_STEPS }, { ...axis, values: (_, ticks) => ticks.map((tick) => String(tick / 1e6)) }],
+    axes: [
+      { ...axisIn(colour, "Round"), size: 30, incrs: ROUND_STEPS },
+      { ...axisIn(colour, "Gap between rates, 0 to 1"), values: (_, ticks) => ticks.map((tick) => String(tick / 1e6)) },
+    ],
     series: [
       { label: "Round" },
       ...GAPS.flatMap(([, label, ink, dash]) => [{ label, stroke: colour(ink), width: 2, dash, points, value }, bound, bound]),

@@ -3,7 +3,7 @@
 import Plot from "../vendor/uplot-1.6.32.js";
 import { html, useEffect, useRef } from "./view.js";
 
-const HEIGHT = 240;
+const HEIGHT = 260;
 
 /**
  * `data` has the values of the axis, then those of each line. `describe(colour)` returns the options of
@@ -43,10 +43,15 @@ export function Lines({ data, describe, label }) {
 /** For the option `tzDate`: days and hours begin in UTC, as all times on the pages. */
 export const inUtc = (seconds) => Plot.tzDate(new Date(seconds * 1_000), "Etc/UTC");
 
-/** An axis in the colours of the page. */
-export const axisIn = (colour) => (
-  { stroke: colour("muted"), grid: { stroke: colour("line"), width: 1 }, ticks: { show: false } }
-);
+/** An axis in the colours of the page. `label` says what it measures, with the unit. */
+export const axisIn = (colour, label) => ({
+  label,
+  labelSize: 18,
+  labelFont: "12px system-ui, sans-serif",
+  stroke: colour("muted"),
+  grid: { stroke: colour("line"), width: 1 },
+  ticks: { show: false },
+});
 
 /** While nobody points at the lines, the legend shows the last values. */
 function showLast(plot) {

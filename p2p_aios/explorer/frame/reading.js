@@ -3,6 +3,7 @@
 import { chain } from "./chain.js";
 import { checking } from "./checking.js";
 import { connection } from "./connection.js";
+import { REPORTED } from "./provenance.js";
 import { useEffect, useState, useWatch } from "./view.js";
 
 const REFRESH_MS_MIN = 1_000;
@@ -15,8 +16,12 @@ const NEVER = () => () => {};
 const roundWatchers = new Set();
 let stopRounds = null;
 
-/** Signals for `useRead`: read again with each block, or when a learning round moved. */
+/** Signals for `useRead`: read again with each block, at an interval, or when a learning round moved. */
 export const onBlock = (refresh) => chain.watch(refresh);
+export const every = (ms) => (refresh) => {
+  const timer = setInterval(refresh, ms);
+  return () => clearInterval(timer);
+};
 export function onRound(refresh) {
   // All readers of a page share one subscription: a connection has few.
   roundWatchers.add(refresh);
@@ -36,11 +41,19 @@ export function onRound(refresh) {
  * it is shown.
  */
 export function useRead(method, params = {}, signal = NEVER) {
-  const key = method + JSON.stringify(params);
+  return useAnswer(method, method + JSON.stringify(params), () => checking.read(method, params), signal);
+}
+
+/** As `useRead`, for what `ask()` gathers from the node without proofs. `method` names its main read. */
+export function useReport(method, ask, signal) {
+  return useAnswer(method, method, async () => ({ value: await ask(), mark: REPORTED }), signal);
+}
+
+function useAnswer(method, key, read, signal) {
   const [answer, setAnswer] = useState({ key });
   useEffect(() => {
     const reader = new Reader(
-      () => checking.read(method, params),
+      read,
       (found) => {
         setAnswer({ key, ...found });
         checking.note(reader, method, found.mark);

@@ -19,13 +19,15 @@ export const SupplyCurve = ({ points, most, label }) => html`
 `;
 
 function describe(colour, most) {
-  const axis = axisIn(colour);
   const large = new Intl.NumberFormat("en", { maximumFractionDigits: most < 100 ? 2 : 0 });
   const line = { width: 2, points: { show: false }, value: (_, v) => (v == null ? "–" : `${large.format(v)} M`) };
   return {
     tzDate: inUtc,
     scales: { y: { range: [0, most] } },
-    axes: [{ ...axis, space: 64, values: nameTimes }, { ...axis, size: 64, values: (_, ticks) => ticks.map((each) => `${large.format(each)} M`) }],
+    axes: [
+      { ...axisIn(colour, "Time, UTC"), size: 30, space: 64, values: nameTimes },
+      { ...axisIn(colour, "Million AIOS"), size: 56, values: (_, ticks) => ticks.map((each) => large.format(each)) },
+    ],
     series: [
       { label: "Time", value: (_, v) => (v == null ? "–" : moment(v * 1_000).slice(0, MINUTE)) },
       { ...line, label: "Circulating", stroke: colour("accent") },

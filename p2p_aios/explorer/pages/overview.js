@@ -1,4 +1,4 @@
-// The network at a glance, live.
+// The network at a glance, live: first its work, and then its chain.
 
 import { useBlocks } from "../frame/chain.js";
 import { useBlocksMark } from "../frame/checking.js";
@@ -9,6 +9,7 @@ import { REPORTED } from "../frame/provenance.js";
 import { onBlock, onRound, useNow, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
+import { ActivityCards, ActivityFigures, useActivity } from "./activity.js";
 import { blockColumns } from "./blocks.js";
 import { TaskCard } from "./learning/learning.js";
 
@@ -19,6 +20,18 @@ const TASKS = 3;
 const FINAL_MS_MAX = 60_000;
 
 export function OverviewPage() {
+  const activity = useActivity();
+  return html`
+    <${Page} title="Overview">
+      <${Figures}><${ActivityFigures} ...${activity} /><//>
+      <${ActivityCards} ...${activity} />
+      <${LearningNow} />
+      <${ChainNow} />
+    <//>
+  `;
+}
+
+function ChainNow() {
   const blocks = useBlocks();
   const mark = useBlocksMark();
   const { value: status } = useRead("node.status", {}, onBlock);
@@ -26,7 +39,8 @@ export function OverviewPage() {
   const finals = finalsOf(blocks).slice(-BARS);
   const recent = blocks.slice(-BARS - 1);
   return html`
-    <${Page} title="Overview">
+    <section aria-label="The chain">
+      <h2 class="section">The chain</h2>
       <${Figures}>
         <${Latest} block=${blocks.at(-1)} mark=${mark} />
         <${Figure} name="Block interval" mark=${mark} ...${split(mean(intervals))} note=${`Mean of ${intervals.length} blocks`} />
@@ -42,7 +56,6 @@ export function OverviewPage() {
           <${Bars} points=${finals} room=${BARS} label=${`Time until blocks were final; mean ${shown(mean(finals))}`} />
         <//>
       </div>
-      <${LearningNow} />
       <div class="grid uneven">
         <${Card} title="Latest blocks" mark=${mark} note=${html`<a href=${to("blocks")}>All blocks</a>`}>
           <${Table} isNarrow label="Latest blocks" rows=${blocks.slice(-ROWS).reverse()} columns=${blockColumns(useNow())}
@@ -50,7 +63,7 @@ export function OverviewPage() {
         <//>
         <${CommitteeNow} blocks=${recent} />
       </div>
-    <//>
+    </section>
   `;
 }
 
@@ -63,13 +76,9 @@ function Latest({ block, mark }) {
 function LearningNow() {
   const tasks = useRead("learn.list", {}, onRound);
   const running = (tasks.value ?? []).filter((each) => !each.is_finished);
-  return html`
-    <${Card} title="Learning now" note=${html`<a href=${to("learning")}>All tasks</a>`}>
-      <${Answer} of=${tasks}>${() => (
-        running.length === 0
-          ? html`<p class="empty">No model is in training.</p>`
-          : html`<div class="tasks">${running.slice(0, TASKS).map((task) => html`<${TaskCard} key=${task.id} task=${task} />`)}</div>`
-      )}<//>
+  return running.length > 0 && html`
+    <${Card} title="Learning now" mark=${tasks.mark} note=${html`<a href=${to("learning")}>All tasks</a>`}>
+      <div class="tasks">${running.slice(0, TASKS).map((task) => html`<${TaskCard} key=${task.id} task=${task} />`)}</div>
     <//>
   `;
 }
@@ -100,17 +109,14 @@ function CommitteeNow({ blocks }) {
 function intervalsOf(blocks) {
   return blocks.slice(1).map((block, index) => {
     const value = block.header.timestamp_ms - blocks[index].header.timestamp_ms;
-    const { height } = block.header;
-    return { key: height, value, title: `Block ${height}: ${duration(value)}` };
+    return { height: block.header.height, value };
   });
 }
 
 function finalsOf(blocks) {
   const seen = blocks.filter((each) => each.seen_ms !== undefined);
-  return seen.map(({ header, seen_ms: seen }) => {
-    const value = seen - header.timestamp_ms;
-    return { key: header.height, value, title: `Block ${header.height}: ${duration(value)}` };
-  }).filter(({ value }) => value >= 0 && value < FINAL_MS_MAX);
+  return seen.map(({ header, seen_ms: seen }) => ({ height: header.height, value: seen - header.timestamp_ms }))
+    .filter(({ value }) => value >= 0 && value < FINAL_MS_MAX);
 }
 
 const mean = (points) => (

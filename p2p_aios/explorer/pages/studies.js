@@ -52,6 +52,12 @@ const COLUMNS = [
   ["Block", ({ submitted }) => html`<${Height} height=${submitted} />`, "number minor"],
 ];
 
+/** For the first page, which has less room. */
+export const GLANCE_COLUMNS = [
+  ["Study", ({ id, kind }) => html`<${Id} page="study" id=${id} /><div class="note">${Name(kind)}</div>`],
+  ["Status", (study) => html`${Status(study)}${study.step > 0 && html`<div class="note">${plural(study.step, "step")} done</div>`}`, "number"],
+];
+
 export function StudiesPage() {
   const { value: rules } = useRead("chapter.list", {}, onBlock);
   const isAbsent = rules?.active.every(({ edition }) => edition.chapter !== "studies");

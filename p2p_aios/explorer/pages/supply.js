@@ -3,16 +3,12 @@
 import { useBlocks } from "../frame/chain.js";
 import { amount, moment, percent } from "../frame/format.js";
 import { Amount, Answer, Card, Fields, Figure, Figures, Height, Page, State, Table } from "../frame/parts.js";
-import { onBlock, useModule, useRead } from "../frame/reading.js";
+import { every, onBlock, useModule, useRead } from "../frame/reading.js";
 import { html } from "../frame/view.js";
 import { expectSupply } from "./projection.js";
 
 /** The history gets a new step once in a year or so. On a testnet, it is sooner. */
-const HISTORY_MS = 10_000;
-const onceInAWhile = (refresh) => {
-  const timer = setInterval(refresh, HISTORY_MS);
-  return () => clearInterval(timer);
-};
+const onceInAWhile = every(10_000);
 
 export function SupplyPage() {
   const found = useRead("supply.get", {}, onBlock);

@@ -1,5 +1,6 @@
 // The votes on a proposal, and the voting power of an account.
 
+import { Scale } from "../../frame/charts.js";
 import { ALL_POWER, powerText } from "../../frame/dao.js";
 import { words } from "../../frame/format.js";
 import { usePages } from "../../frame/paging.js";
@@ -23,6 +24,7 @@ export function Tally({ poll }) {
         ${SUPPORTS.map((support, place) => html`<rect class=${support} x=${x(starts[place])} y="20%" width=${x(poll[support])} height="60%" />`)}
         <line x1=${x(quorum)} x2=${x(quorum)} y1="0" y2="100%" />
       </svg>
+      <${Scale} marks=${["0 %", "50 %", "100 %"]} />
       <ul class="flat key">
         ${SUPPORTS.map((support) => html`<li class=${support}>${words(support)} ${powerText(poll[support])}</li>`)}
         <li class="quorum">Quorum ${powerText(quorum)} of yes and abstain: ${poll.yes + poll.abstain >= quorum ? "reached" : "not reached"}</li>

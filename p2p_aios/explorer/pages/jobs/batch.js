@@ -1,6 +1,7 @@
 // A whole batch: its totals, its workers, and when each part waited, ran and was audited.
 
 import { useBlocks } from "../../frame/chain.js";
+import { Scale } from "../../frame/charts.js";
 import { amount, count, duration, plural, short } from "../../frame/format.js";
 import { declineText } from "../../frame/happenings.js";
 import { Amount, Answer, Card, Fields, Figure, Figures, Id, Moment, Page, Quote, Table } from "../../frame/parts.js";
@@ -145,7 +146,7 @@ function Timeline({ jobs, begun, now, stages }) {
           </rect>
         `)}</svg>
       `)}
-      <p>${[0, 0.5, 1].map((at) => html`<span>${elapsed(first - begun + at * width)}</span>`)}</p>
+      <${Scale} marks=${[0, 0.5, 1].map((at) => elapsed(first - begun + at * width) + (at === 1 ? " (min:s)" : ""))} />
     </div>
     <ul class="flat lane-key note">
       ${Object.entries(stages).map(([stage, text]) => html`<li><i class=${stage} /> ${text}</li>`)}

@@ -4,7 +4,7 @@ import { ago, count, moment, plural, short, words } from "../../frame/format.js"
 import { declineText } from "../../frame/happenings.js";
 import { usePages } from "../../frame/paging.js";
 import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
-import { useNow } from "../../frame/reading.js";
+import { useNow, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html, useEffect, useState } from "../../frame/view.js";
 import { isTraining, showCheck } from "./confidential.js";
@@ -69,14 +69,46 @@ export const taskOf = (totals) => words(totals.engine?.name.split("/")[0] ?? tot
 export const openParts = ({ ordered, paid, refunded }) => ordered - paid - refunded;
 export const isConfidential = ({ ordered, confidential }) => confidential === ordered;
 
+export const isOpen = ({ batch, closed_ms: closed }) => (batch ? openParts(batch.totals) > 0 : closed === null);
+
+/** It counts the parts of the whole batch. In the list of a worker, a note says which were its own. */
 function describeKind({ kind, training, batch }) {
   if (training) return `Training, ${training.passed} of ${plural(training.parts, "part")}`;
   if (!batch) return words(kind);
   const { totals, share } = batch;
+  const notes = [
+    share && `${count(share.parts)} by this worker`,
+    isTraining(totals.engine) ? "a training" : plural((share ?? totals).rows, "row"),
+    isConfidential(totals) && "confidential",
+    !share && totals.copies > 0 && "with copies",
+    share?.missed > 0 && `${plural(share.missed, "part")} missed`,
+  ];
   return html`<div>
-    ${taskOf(totals)}, ${count(share?.parts ?? totals.paid)} of ${plural(totals.ordered, "part")} paid
-    <div class="note">${isTraining(totals.engine) ? "a training" : plural((share ?? totals).rows, "row")}${isConfidential(totals) && ", confidential"}${!share && totals.copies > 0 && ", with copies"}${share?.missed > 0 && `, ${plural(share.missed, "part")} missed`}</div>
+    ${taskOf(totals)}, ${count(totals.paid)} of ${plural(totals.ordered, "part")} paid
+    <div class="note">${notes.filter(Boolean).join(", ")}</div>
   </div>`;
+}
+
+/** By the format in the name of the engine. */
+const UNNAMED = new Map([["onnx", "Unnamed ONNX model"], ["trained", "Unnamed AIOS model"]]);
+
+/** The chain has the names of pretrained models. Of any other model, it knows only the format. */
+export function nameModel(title, engine) {
+  if (title) return html`<bdi class="breaks">${title}</bdi>`;
+  return html`<span class="muted">${UNNAMED.get(engine?.name.split("/")[1]) ?? "Unnamed model"}</span>`;
+}
+
+export const titleOf = (base) => base?.name.split("@")[0];
+
+/** The history does not have the order of a training. An order never changes, so it is read once. */
+function TrainedModel({ id }) {
+  const work = useRead("training.get", { id }).value?.order.work;
+  return work ? nameModel(titleOf(work.base)) : "–";
+}
+
+function describeModel({ id, training, batch }) {
+  if (training) return html`<${TrainedModel} id=${id} />`;
+  return batch ? nameModel(batch.totals.model, batch.totals.engine) : "–";
 }
 
 function linkTo({ id, training, batch }) {
@@ -93,18 +125,28 @@ function BatchState({ totals }) {
 
 const hasManyParts = ({ batch }) => batch?.totals.ordered > 1;
 
-/** A batch is its first job, with `batch`. For a worker, the parts and the pay are its own. */
-const columnsFor = (worker) => [
-  ["Job", linkTo],
-  ["Ordered", ({ ordered_ms: ms }) => html`<${Ago} ms=${ms} />`],
-  ["Work", describeKind],
-  ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`, "minor"],
-  ...(worker ? [] : [["Worker", (job) => (hasManyParts(job) ? plural(job.batch.workers, "worker") : WORKER[1](job))]]),
+/** Columns of whole jobs: a batch is its first job, with `batch`. */
+export const JOB = ["Job", linkTo];
+export const ORDERED = ["Ordered", ({ ordered_ms: ms }) => html`<${Ago} ms=${ms} />`];
+export const WORK = ["Work", describeKind];
+export const MODEL = ["Model", describeModel];
+
+/** For a worker, the pay for a batch is its own. */
+export const outcomeColumns = (worker) => [
   ["Payment", ({ batch, payment }) => html`<${Amount} units=${(batch?.share ?? batch?.totals)?.pay ?? payment} decimals=${4} />`, "number"],
   ["State", (job) => (hasManyParts(job) ? html`<${BatchState} ...${job.batch} />` : html`<${Outcome} job=${job} worker=${worker} />`)],
 ];
 
-const withBatches = (jobs, batches) => jobs.map((job) => ({ ...job, batch: batches.find(({ totals }) => totals.id === job.id) }));
+const columnsFor = (worker) => [
+  JOB,
+  ORDERED,
+  ["Work and model", (job) => html`<div>${describeKind(job)}${(job.batch || job.training) && html`<div class="note">${describeModel(job)}</div>`}</div>`],
+  ["Submitted by", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`, "minor"],
+  ...(worker ? [] : [["Worker", (job) => (hasManyParts(job) ? plural(job.batch.workers, "worker") : WORKER[1](job))]]),
+  ...outcomeColumns(worker),
+];
+
+export const withBatches = (jobs, batches) => jobs.map((job) => ({ ...job, batch: batches.find(({ totals }) => totals.id === job.id) }));
 
 /** `pages` comes from `useWholeJobs`. */
 export const Courses = ({ pages: { found, isFirst, turns }, worker }) => html`

@@ -5,21 +5,25 @@ import { plural, words } from "../../frame/format.js";
 import { Amount, Answer, Card, Id, State, Table } from "../../frame/parts.js";
 import { useModule } from "../../frame/reading.js";
 import { html } from "../../frame/view.js";
-import { listWorkers } from "./courses.js";
+import { listWorkers, nameModel, titleOf } from "./courses.js";
 
 const WORKERS_SHOWN = 2;
+let loadedReader = null;
 
-/** `found` is an answer of `job.list`. A batch is one line. With `batch`, each of its parts is. */
-export function StateJobs({ title, found, empty, batch }) {
+/** `found` is an answer of `job.list`. */
+export const StateJobs = ({ title, found, empty, batch }) => html`
+  <${Card} title=${title} note="among the first 100 jobs of the state">
+    <${Answer} of=${found}>${(jobs) => html`<${StateTable} label=${title} jobs=${jobs} empty=${empty} batch=${batch} />`}<//>
+  <//>
+`;
+
+/** A batch is one line. With `batch`, each of its parts is. */
+export function StateTable({ label, jobs, empty, batch }) {
   const reader = useModule(loadReader);
-  const linesOf = (jobs) => (batch ? partsOf(batch, group(jobs, reader)).map((job) => [job.id, [job]]) : [...group(jobs, reader)]);
-  return html`
-    <${Card} title=${title} note="among the first 100 jobs of the state">
-      <${Answer} of=${reader ? found : {}}>${(jobs) => html`
-        <${Table} label=${title} rows=${linesOf(jobs)} columns=${COLUMNS} keyOf=${([id]) => id} empty=${empty} />
-      `}<//>
-    <//>
-  `;
+  if (reader === null) return html`<${Answer} of=${{}} />`;
+  const groups = group(jobs, reader);
+  const lines = batch ? partsOf(batch, groups).map((job) => [job.id, [job]]) : [...groups];
+  return html`<${Table} label=${label} rows=${lines} columns=${COLUMNS} keyOf=${([id]) => id} empty=${empty} />`;
 }
 
 /** Whether `StateJobs` shows a part of this batch. */
@@ -28,11 +32,13 @@ export async function isListed(batch) {
   return group(lists.flat().filter(({ id }) => id !== batch), await loadReader()).has(batch);
 }
 
-function group(jobs, reader) {
+/** The jobs of the state, by the id of their batch or else by their own. */
+export function group(jobs, reader) {
   const groups = new Map();
   for (const job of jobs) {
-    const id = job.specification.kind === "batch" ? reader.decode(job.specification.arguments).batch : job.id;
-    groups.set(id, [...groups.get(id) ?? [], job]);
+    const part = job.specification.kind === "batch" ? reader.decode(job.specification.arguments) : null;
+    const id = part?.batch ?? job.id;
+    groups.set(id, [...groups.get(id) ?? [], { ...job, part }]);
   }
   return groups;
 }
@@ -45,6 +51,7 @@ const distinct = (jobs, valueOf) => [...new Set(jobs.map(valueOf))].filter(Boole
 const COLUMNS = [
   ["Job", ([id, [first]]) => html`<${Id} page=${id === first.id ? "job" : "batch"} id=${id} />`],
   ["Kind", ([id, jobs]) => (id === jobs[0].id ? words(jobs[0].specification.kind.replace("batch", "part")) : `Batch, ${plural(jobs.length, "part")}`)],
+  ["Model", ([, [{ part }]]) => (part ? nameModel(titleOf(part.spec.base), part.spec.engine) : "–")],
   ["Submitted by", ([, jobs]) => distinct(jobs, (job) => job.submitter).map((id) => html`<div><${Id} page="account" id=${id} /></div>`)],
   ["Worker", ([, jobs]) => {
     const workers = distinct(jobs, (job) => job.worker);
@@ -55,7 +62,9 @@ const COLUMNS = [
 ];
 
 /** Its `decode` reads the arguments of a part. */
-export async function loadReader() {
+export const loadReader = async () => (loadedReader ??= await makeReader());
+
+async function makeReader() {
   const [{ Shapes }, { decode, hexToBytes }, described] = await Promise.all([
     import("../../proof/shapes.js"), import("../../proof/codec.js"), fetch("explorer/proof/shapes.json"),
   ]);

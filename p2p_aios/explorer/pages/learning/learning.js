@@ -64,14 +64,16 @@ export function TaskCard({ task }) {
   const { rounds: all, model } = task.specification;
   const first = Math.max(0, task.round - SPARK_ROUNDS + 1);
   const rounds = useRead("learn.rounds", { task: task.id, first }, onRound).value ?? [];
-  const scores = rounds.filter((each) => each.score?.rows).map((each) => Math.max(0, metricOf(each, isRegression(model) ? "r2" : "accuracy")));
+  const scores = rounds.filter((each) => each.score?.rows)
+    .map((each) => ({ round: each.round, value: Math.max(0, metricOf(each, isRegression(model) ? "r2" : "accuracy")) }));
   const seats = rounds.at(-1)?.seats ?? [];
   const committed = seats.filter((each) => each.has_committed).length;
   return html`
     <a class="task" href=${to("task", task.id)}>
       <span class="task-name">${nameOf(task.specification)}</span>
       <span class="task-score">${figureOf(scoredOf(task), headlineOf(model))}<small>${isRegression(model) ? "RMSE" : "accuracy"}</small></span>
-      <${Spark} values=${scores} room=${Math.min(all, SPARK_ROUNDS)} label=${`${isRegression(model) ? "R²" : "Accuracy"} by round`} />
+      <${Spark} points=${scores} first=${first} last=${Math.min(all, first + SPARK_ROUNDS) - 1}
+        up=${isRegression(model) ? ["R² 0", "R² 1"] : ["0 %", "100 %"]} label=${`${isRegression(model) ? "R²" : "Accuracy"} by round`} />
       <${Phases} phase=${task.phase} />
       <span class="note">${roundsDone(task)} of ${plural(all, "round")} done, ${committed} of ${plural(seats.length, "worker")} committed</span>
     </a>

@@ -29,6 +29,7 @@ const Round = ({ round, terms }) => html`
     <//>
     <${Card} title="Workers" note=${count(round.seats.length)}>
       <${Table} label="Workers" rows=${byImpact(round.seats)} columns=${columnsFor(round.seats)} keyOf=${(each) => each.worker} />
+      <p class="note">The impact is in units of the mean loss of a row. Its bar begins at 0, and an update that helps points to the right.</p>
       ${round.step && html`
         <p class="note">Only the sum of each group is valued. Its members share the impact by their weights, and harm makes no debt.</p>
       `}

@@ -46,8 +46,8 @@ function Task({ task }) {
         ${asked.fairness && html`<${GapsByRound} asked=${asked} rounds=${rounds} />`}
         <${Refusals} rounds=${rounds} />
         <${Card} title="Workers" note=${first > 0 ? `in the last ${ROUNDS_SHOWN} rounds` : "in all rounds"}>
-          <${Table} label="Workers" rows=${ends(incomesOf(rounds))} columns=${WORKERS} keyOf=${(each) => each.worker} />
-          <p class="note">A bar above the line shows a payment. One below it shows an update that was refused, harmful or copied.${asked.masking && " With masks, harm and copies are those of its whole group."}</p>
+          <${Table} label="Workers" rows=${ends(incomesOf(rounds))} columns=${workerColumns(rounds)} keyOf=${(each) => each.worker} />
+          <p class="note">A bar above the line shows a payment, from 0 to ${amount(bestPay(rounds), 4)} AIOS. One below it shows an update that was refused, harmful or copied.${asked.masking && " With masks, harm and copies are those of its whole group."}</p>
         <//>
         <${Card} title="Rounds" note=${first > 0 && `the last ${ROUNDS_SHOWN}`}>
           <${Table} isNarrow label="Rounds" rows=${[...rounds].reverse()} columns=${columnsFor(headlineOf(asked.model), asked.masking)} keyOf=${(each) => each.round} />
@@ -145,12 +145,13 @@ function incomesOf(rounds) {
     found.seats[index] = { ...seat, round: round.round };
     workers.set(seat.worker, found);
   }));
-  const most = Number([...workers.values()].flatMap(({ seats }) => seats)
-    .reduce((best, seat) => (seat && BigInt(seat.paid) > best ? BigInt(seat.paid) : best), 1n));
+  const most = Number(bestPay(rounds));
   return [...workers.values()]
     .map((each) => ({ ...each, marks: each.seats.map((seat) => seat && markOf(seat, most)) }))
     .sort((one, other) => Number(other.paid - one.paid) || bad(one) - bad(other));
 }
+
+const bestPay = (rounds) => rounds.flatMap(({ seats }) => seats).reduce((best, { paid }) => (BigInt(paid) > best ? BigInt(paid) : best), 1n);
 
 const ends = (incomes) => (
   incomes.length <= BEST_SHOWN + WORST_SHOWN
@@ -169,9 +170,9 @@ const bad = ({ marks }) => marks.filter((mark) => mark?.outcome === "bad").lengt
 /** Honest workers have a bad round now and then. */
 const isMostlyBad = (income) => 2 * bad(income) > income.marks.filter(Boolean).length;
 
-const WORKERS = [
+const workerColumns = (rounds) => [
   ["Worker", ({ worker }) => html`<${Id} page="account" id=${worker} />`],
-  ["By round", (income) => html`<${Outcomes} marks=${income.marks} label=${`Bad updates: ${bad(income)}`} />`],
+  [rounds.length > 1 ? `Rounds ${rounds[0].round} to ${rounds.at(-1).round}` : "By round", (income) => html`<${Outcomes} marks=${income.marks} label=${`Bad updates: ${bad(income)}`} />`],
   ["Bad updates", (income) => (bad(income) === 0 ? "–" : html`<${State} name=${count(bad(income))} kind=${isMostlyBad(income) ? "bad" : ""} />`)],
   ["Paid", ({ paid }) => html`<${Amount} units=${paid} decimals=${4} />`, "number"],
 ];

@@ -2,12 +2,12 @@
 
 One validator runs in its own process and makes two empty blocks per second. Each page is a
 WebSocket that does what the overview does (`p2p_aios/explorer/pages/overview.js`): it follows
-blocks and rounds, reads the node's status about once a second, and proofs less often. The loads are
-those that the pages add, in percent of one core, as medians of several windows: `voting` is the
-process that votes, `rpc` the one that serves the pages. `page_kb` is what a browser without any of
-the files receives for the first page, before the blocks. `testnet.lab.bench.network.page` adds the
-times that a browser needs, if Chromium is installed. No comparable program is available as a
-package.
+blocks and rounds, reads the node's status about once a second, and proofs, workers, jobs and
+studies less often. The loads are those that the pages add, in percent of one core, as medians of
+several windows: `voting` is the process that votes, `rpc` the one that serves the pages. `page_kb`
+is what a browser without any of the files receives for the first page, before the blocks.
+`testnet.lab.bench.network.page` adds the times that a browser needs, if Chromium is installed. No
+comparable program is available as a package.
 """
 
 import re
@@ -37,6 +37,13 @@ STATUS_S: Final = 1.0
 """Pause of the page between two reads of the status."""
 PROOF_S: Final = 3.0
 """Pause between two proofs of the latest block (`p2p_aios/explorer/frame/checking.js`)."""
+ACTIVITY_S: Final = 3.0
+"""Pause between two rounds of `ACTIVITY` (`p2p_aios/explorer/pages/activity.js`)."""
+ACTIVITY: Final[dict[str, dict[str, Any]]] = {
+    "worker.list": {"limit": 100},
+    "job.history": {"by_batch": True, "limit": 25},
+    "study.list": {"limit": 25},
+}
 LINK: Final = re.compile(r'(src|href|from|import)[= ]*"([^"]+\.(?:js|css|svg))"')
 """Files that a page or a module loads at once. `import(…)` loads later."""
 
@@ -112,7 +119,7 @@ async def show_overview(url: str, *, task_status: Any = trio.TASK_STATUS_IGNORED
 
 
 async def _follow(connection: NodeSocket) -> None:
-    epoch, due_s, proof_due_s = None, 0.0, 0.0
+    epoch, due_s, proof_due_s, activity_due_s = None, 0.0, 0.0, 0.0
     while True:
         block = await connection.next_notice()
         if block["header"]["epoch"] != epoch:
@@ -126,6 +133,10 @@ async def _follow(connection: NodeSocket) -> None:
         if trio.current_time() >= proof_due_s:
             await connection.call("block.proof", {})
             proof_due_s = trio.current_time() + PROOF_S
+        if trio.current_time() >= activity_due_s:
+            for method, params in ACTIVITY.items():
+                await connection.call(method, params)
+            activity_due_s = trio.current_time() + ACTIVITY_S
 
 
 async def _loads(pids: list[int], seconds: float) -> list[float]:
