@@ -16,7 +16,7 @@ from numba.core.caching import FunctionCache
 from numba.core.compiler_lock import global_compiler_lock
 from numba.core.serialize import dumps
 
-from compute.exact.compiler_progress import report_compiling
+from compute.exact.compiler_progress import report_compiling, warn_of_unkept_code
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.disk import KERNEL_BYTES_MAX, trim_cache
 from p2p_aios.system.files import try_lock
@@ -43,9 +43,11 @@ def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
     other files whose functions or constants it uses. A closure needs a `__qualname__` of its own.
     """
     dispatcher: Any = numba.njit(nogil=True, error_model="numpy", **options)(function)
-    with suppress(RuntimeError):  # There is no folder to keep the code in.
+    try:
         dispatcher._cache = _CheckedCache(function, sources, options.get("_nrt", True))
         dispatcher.compile = partial(_compile, dispatcher)
+    except RuntimeError:  # There is no folder to keep the code in.
+        dispatcher.compile = partial(_compile_unkept, dispatcher)
     return cast(_F, dispatcher)
 
 
@@ -85,6 +87,11 @@ def _compile(dispatcher: Any, signature: Any) -> Any:
     """End the turn that the cache may take, also if the compiler fails."""
     with global_compiler_lock, dispatcher._cache.turn:
         return type(dispatcher).compile(dispatcher, signature)
+
+
+def _compile_unkept(dispatcher: Any, signature: Any) -> Any:
+    warn_of_unkept_code()
+    return type(dispatcher).compile(dispatcher, signature)
 
 
 class _CheckedCache(FunctionCache):  # type: ignore[misc]

@@ -21,6 +21,7 @@ from p2p_aios.progress import LongStep, OnStep, quietly
 from p2p_aios.system.disk import HASH_BYTES_MAX, trim_cache
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.paths import find_home
+from p2p_aios.system.refusal import warn_if_home_is_read_only
 
 REMEMBERED_BYTES_MIN: Final = 16 << 20
 LONG_BYTES: Final = 10**9
@@ -90,11 +91,13 @@ class FileHasher:
         name, self._own[stamp] = _note_name(stamp), digest
         _NOTES[name] = note = _note(stamp, digest.encode())
         if (home := find_home()) is not None:
-            with suppress(OSError):
+            try:
                 for folder in (home, home / "hashes"):
                     folder.mkdir(0o700, parents=True, exist_ok=True)
                 replace_file(home / "hashes" / name, note)
                 trim_cache((home / "hashes").iterdir(), HASH_BYTES_MAX)
+            except OSError as error:
+                warn_if_home_is_read_only(error)
 
 
 @contextmanager

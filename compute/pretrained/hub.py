@@ -4,6 +4,7 @@ The hub's own library starts a file anew after an interruption. So it only gives
 token and the connection, and this module fills the cache in its documented layout.
 """
 
+import errno
 import hashlib
 import json
 import logging
@@ -35,6 +36,7 @@ from compute.pretrained.room import check_disk
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.progress import LongStep
 from p2p_aios.system.files import replace_file, try_lock
+from p2p_aios.system.paths import is_writable
 from p2p_aios.types.pretrained import HUB_PART
 
 _T = TypeVar("_T")
@@ -154,6 +156,9 @@ class HubSnapshot:
             return path if path.is_file() else None
         etag, size = offer
         if not self._has_hash(path, etag, file):
+            if not is_writable(self._cache):
+                why = "the cache of models is read-only; set HF_HUB_CACHE to a writable folder"
+                raise PermissionError(errno.EACCES, why, str(self._cache))
             blob = self._cache / "blobs" / etag
             note_blob(self.repository, etag)
             with self._open_draft(etag, file) as draft:

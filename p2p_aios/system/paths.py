@@ -48,6 +48,21 @@ def find_home() -> Path | None:
         return None
 
 
+def is_writable(folder: Path) -> bool:
+    """Tell whether files can be made in a folder, once it and the folders above it are made."""
+    folder = folder.absolute()
+    existing = next(place for place in (folder, *folder.parents) if os.path.exists(place))
+    return os.access(existing, os.W_OK | os.X_OK)
+
+
+def is_in_read_only_home(path: Path) -> bool:
+    """Tell whether a path lies in a read-only home, or is a missing folder above it."""
+    if (home := find_home()) is None or is_writable(home):
+        return False
+    home, path = home.absolute(), path.absolute()
+    return path.is_relative_to(home) or (home.is_relative_to(path) and not os.path.exists(path))
+
+
 def with_folders(names: Iterable[str], place: Path) -> tuple[str, ...]:
     """Each name of a folder or file, as seen from `place`, becomes absolute. Others stay."""
     paths = {name: place / os.path.expanduser(name) for name in names}

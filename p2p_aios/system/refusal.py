@@ -12,17 +12,22 @@ A child process sends an error to its parent with `tell_refusal`, and the parent
 """
 
 import errno
+import logging
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
+from pathlib import Path
 from typing import Final
 
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
+from p2p_aios.system.paths import is_in_read_only_home
 
 KINDS: Final = {kind.kind: kind for kind in (Invalid, Unavailable, Corrupt)}
 _FULL: Final = "the disk is full; free some space, or use another disk"
 _RIGHTS: Final = "permission denied; check its owner and permissions (ls -ld)"
 _FILES: Final = "too many files are open; raise the limit (ulimit -n)"
+_HOME: Final = "the home folder of AIOS is read-only; set AIOS_HOME to a writable folder"
 REASONS: Final = {
     errno.ENOSPC: ("disk_full", _FULL),
     errno.EDQUOT: ("disk_full", "your quota on this disk is used up; delete some files"),
@@ -47,15 +52,36 @@ REASONS: Final = {
 }
 """Code and message for each error number."""
 
+log = logging.getLogger(__name__)
+
 
 def reason(error: OSError) -> str:
     """What is wrong and what to do, as the end of a sentence."""
     number, told = error.errno or 0, error.strerror
     if told and told.startswith("No usable temporary directory"):
         return "there is no writable temporary folder; set TMPDIR to one"
+    if _is_of_read_only_home(error):
+        return _HOME
     if number in REASONS and told in (None, os.strerror(number)):
         return REASONS[number][1]
     return told or str(error) or type(error).__name__
+
+
+def warn_if_home_is_read_only(error: Exception) -> None:
+    """For a cache in the home that could not be written, and without which the work goes on."""
+    if isinstance(error, OSError) and _is_of_read_only_home(error):
+        _warn_of_home()
+
+
+@cache  # Once in a process.
+def _warn_of_home() -> None:
+    log.warning("what caches would keep is made anew at each start, because %s", _HOME)
+
+
+def _is_of_read_only_home(error: OSError) -> bool:
+    is_denied = error.errno in (errno.EACCES, errno.EPERM, errno.EROFS)
+    is_named = isinstance(error.filename, str | Path)
+    return is_denied and is_named and is_in_read_only_home(Path(error.filename))
 
 
 @contextmanager

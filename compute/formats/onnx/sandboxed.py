@@ -14,6 +14,7 @@ from typing import Final
 
 import numpy as np
 
+from compute.exact.compiler_progress import can_keep_code, warn_of_unkept_code
 from compute.exact.graph.form import COST_MAX, FORMAT_VERSION, Cost, Tensor
 from compute.exact.graph.loading import loading_ceiling
 from compute.exact.graph.meter import WORK_PER_S
@@ -118,6 +119,8 @@ class _Child:
         size_bytes = sum(map(len, blobs))
         limits = MEMORY_BYTES + _MEMORY_PER_GRAPH_BYTE * size_bytes, PROCESSOR_S_MAX
         variables = {name: os.environ[name] for name in _NUMBA_VARIABLES if name in os.environ}
+        if not can_keep_code():
+            warn_of_unkept_code()
         with attempting("sandbox_ended", "start the sandbox"):
             self._dialogue = SandboxDialogue(
                 CHILD, len(blobs), version, *limits, NUMBA_NUM_THREADS="1", **variables

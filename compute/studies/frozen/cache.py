@@ -12,6 +12,7 @@ from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.system.disk import EMBEDDING_BYTES_MAX, trim_cache
+from p2p_aios.system.refusal import warn_if_home_is_read_only
 
 FOLDER: Final = "embeddings"
 """In $AIOS_HOME."""
@@ -71,6 +72,7 @@ class EmbeddingCache:
 
     def _give_up(self, fault: Exception) -> None:
         log.warning("going on without the cache of embeddings %s: %s", self._path, fault)
+        warn_if_home_is_read_only(fault)
         self.close()
         if type(fault) is sqlite3.DatabaseError:  # It is damaged; the next study makes a new one.
             with suppress(OSError):

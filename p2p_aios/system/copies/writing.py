@@ -22,7 +22,7 @@ from p2p_aios.system.copies.folder import (
 )
 from p2p_aios.system.copies.mapping import CHECKSUM_BYTES, CHUNK_BYTES, POLL_S, Checksum
 from p2p_aios.system.files import try_lock
-from p2p_aios.system.refusal import reason
+from p2p_aios.system.refusal import reason, warn_if_home_is_read_only
 
 WAIT_S_MIN: Final = 30.0
 WAITED_BYTES_PER_S: Final = 50 * 10**6
@@ -142,3 +142,4 @@ def _cut_chunks(pieces: Iterable[memoryview]) -> Iterator[memoryview]:
 def _log_failure(path: Path, error: OSError | Unavailable) -> None:
     why = reason(error) if isinstance(error, OSError) else error.message
     log.info("arranged weights cannot be kept in %s: %s", path.parent, why)
+    warn_if_home_is_read_only(error)

@@ -118,6 +118,13 @@ def test_a_model_of_images_is_downloaded_without_a_tokenizer(hub, tmp_path):
     assert asked == {*base.hashes} == {"config.json", "preprocessor_config.json", WEIGHTS}
 
 
+@pytest.mark.usefixtures("hub")
+def test_a_read_only_cache_names_the_variable_that_moves_it(monkeypatch):
+    monkeypatch.setattr(hub_module, "is_writable", lambda _: False)
+    with pytest.raises(PermissionError, match="set HF_HUB_CACHE"):
+        open_pretrained(NAME)
+
+
 def test_a_large_download_is_told_also_without_a_terminal(hub, monkeypatch, capsys):
     with (hub.folder / "config.json").open("a") as file:
         file.write(" " * 2 * 10**6)
