@@ -134,7 +134,9 @@ def running_refusal(layout: Layout) -> Unavailable:
     return Unavailable(
         "testnet_running",
         f"a testnet runs in {layout.root}; `aios testnet status` shows it, "
-        "`aios testnet down` ends it, --dir names another folder",
+        "`aios testnet down` ends it, --dir names another folder. Options such as --allow-batch "
+        "are fixed when a testnet is made: to change them, end it and start it with --fresh, "
+        "which replaces its chain",
     )
 
 

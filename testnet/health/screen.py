@@ -11,12 +11,13 @@ from rich.text import Text
 
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.service import ServicePhase
-from testnet.ensemble.state import EnsembleState
+from testnet.ensemble.state import WARM_UP_OF, EnsembleState
 from testnet.folder.layout import invite
 from testnet.health.status import Clients, open_clients, overview_json, overview_tables, survey_of
 
 VIEW_S: Final = 1.0
 POLL_S: Final = 0.25
+COMPILING: Final = "the first start compiles kernels, which takes minutes"
 
 EnsembleView = Callable[[Ensemble], Awaitable[None]]
 
@@ -34,7 +35,12 @@ def describe(state: EnsembleState) -> str:
     """One line that summarizes the state."""
     if state.ready:
         return "running"
-    return f"starting; waiting for {', '.join(state.waiting_for) or 'processes'}"
+    warming = [name for name in state.waiting_for if name.startswith(WARM_UP_OF)]
+    awaited = [name for name in state.waiting_for if name not in warming]
+    if not warming:
+        return f"starting; waiting for {', '.join(awaited) or 'processes'}"
+    workers = ", ".join(name.removeprefix(WARM_UP_OF) for name in warming)
+    return f"starting; waiting for {', '.join([*awaited, WARM_UP_OF + workers])} ({COMPILING})"
 
 
 async def _show_live(console: Console, ensemble: Ensemble) -> None:

@@ -14,7 +14,13 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.views import NodeStatus
 from testnet.ensemble.processes import find_processes
 from testnet.ensemble.service import ServicePhase
-from testnet.ensemble.state import EnsembleState, ServiceState, is_supervised, read_state
+from testnet.ensemble.state import (
+    WARM_UP_OF,
+    EnsembleState,
+    ServiceState,
+    is_supervised,
+    read_state,
+)
 from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, read_plan
 
 Clients = Mapping[str, Client]
@@ -37,6 +43,8 @@ class ProcessStatus:
     url: str | None
     """URL of the RPC, if the process is a node."""
     node: NodeStatus | None
+    stage: str | None = None
+    """What a running process still does before it works: `starting` or `warming up`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,8 +81,19 @@ async def survey_of(plan: Plan, state: EnsembleState, clients: Clients) -> Overv
     """As `survey`, with a plan and a state that the caller has already read."""
     answers = await ask_all(clients)
     urls = {node.name: node.url for node in plan.nodes}
-    standings = [ProcessStatus(s, urls.get(s.name), answers.get(s.name)) for s in state.services]
+    standings = [
+        ProcessStatus(s, urls.get(s.name), answers.get(s.name), _stage_of(s, state))
+        for s in state.services
+    ]
     return Overview(True, state.ready, 0, tuple(standings))
+
+
+def _stage_of(service: ServiceState, state: EnsembleState) -> str | None:
+    if not _is_running(service):
+        return None
+    if WARM_UP_OF + service.name in state.waiting_for:
+        return "warming up"
+    return "starting" if service.name in state.waiting_for else None
 
 
 async def ask_all(clients: Clients) -> dict[str, NodeStatus | None]:
@@ -105,7 +124,7 @@ def nodes_table(standings: Sequence[ProcessStatus]) -> Table:
                 node.gateway.name.lower(),
             ]
         service = standing.service
-        table.add_row(service.name, _process(service), *cells, _bare(standing.url))
+        table.add_row(service.name, _process(standing), *cells, _bare(standing.url))
     return table
 
 
@@ -115,7 +134,7 @@ def others_table(standings: Sequence[ProcessStatus]) -> Table:
     for standing in standings:
         service = standing.service
         pid = f"{service.process.pid}" if _is_running(service) and service.process else "–"
-        table.add_row(service.name, _process(service), pid, f"{service.restarts}")
+        table.add_row(service.name, _process(standing), pid, f"{service.restarts}")
     return table
 
 
@@ -170,9 +189,11 @@ def _is_running(service: ServiceState) -> bool:
     return service.phase is ServicePhase.RUNNING
 
 
-def _process(service: ServiceState) -> Text:
+def _process(standing: ProcessStatus) -> Text:
+    service = standing.service
     restarted = f" ({service.restarts}×)" if service.restarts else ""
-    return Text(f"{service.phase}{restarted}", style=STYLES[service.phase])
+    style = STYLES[ServicePhase.STARTING if standing.stage else service.phase]
+    return Text(f"{standing.stage or service.phase}{restarted}", style=style)
 
 
 def _table(*headings: str) -> Table:

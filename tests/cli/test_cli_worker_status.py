@@ -2,6 +2,7 @@
 
 import os
 import socket
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,14 +11,16 @@ from compute.contributor.batches.activity import ActivityWriter, RunningPart
 from compute.contributor.enrolment import PIN, default_folder, holding_folder, naming_cluster
 from compute.contributor.last_start import note_start
 from compute.contributor.trainings.store import RunningTraining, TrainingStore
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import save_keystore
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.lookup import read_account
 from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.types.compute import ReportWorker
-from p2p_aios.units import ZERO_HASH, format_amount
-from tests.rpc.test_work_history import NAMED_OFFER, run_batch, totals_of
-from tests.rpc.world import ALICE, FUNDS, WORKER, await_histories, register_worker
+from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.units import AIOS, ZERO_HASH, format_amount
+from tests.rpc.test_work_history import BASE, NAMED_OFFER, run_batch, totals_of
+from tests.rpc.world import ALICE, FUNDS, VALIDATOR, WORKER, await_histories, register_worker
 
 
 @pytest.fixture
@@ -66,9 +69,23 @@ def test_both_commands_show_work_and_coins(run, node, folder, tmp_path, monkeypa
         format_amount(earned),
     ):
         assert text in shown
-    for text in ("off (stopped) 0 of 4 2 1", "2 12 tables, makers/small", format_amount(earned)):
+    for text in ("stopped 0 of 4 2 1", f"{earned / AIOS:.2f} AIOS", "2, with 12 cores (all)"):
         assert text in listed
     assert "protection" not in listed
+
+
+def test_the_list_is_one_screen_that_says_each_offer_once(run, node):
+    owners = ("sentence-transformers", "HuggingFaceTB", "a-maker-of-models", "one-more-maker")
+    wide = replace(NAMED_OFFER, batches=AcceptedBases((BASE.id,), tuple(sorted(owners))))
+    with node.paused():
+        node.call(register_worker, node.backend)
+        node.call(node.backend.act, (ALICE, wide), (VALIDATOR, wide))
+    lines = run("worker", "list").out.splitlines()
+    assert max(map(len, lines)) <= 100
+    assert len(lines) <= 24
+    rows = {line.split()[1]: line.split()[0] for line in lines[1:4]}
+    numbers = sorted(rows[format_address(key.address)] for key in (ALICE, VALIDATOR))
+    assert words(" ".join(lines)).count("makers/small (#{}, #{})".format(*numbers)) == 1
 
 
 def test_it_tells_what_it_knows_without_ray_and_node(run, folder, closed_port):

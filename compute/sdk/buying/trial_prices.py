@@ -9,6 +9,7 @@ from compute.fitting.api import PART_MS, FitPlan, PlannedTrial
 from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.offers import (
     DRAWN,
+    STARTING_TESTNET,
     choose_payment,
     find_takers,
     require_audits,
@@ -117,7 +118,7 @@ async def find_trainers(
             "no_worker",
             f"a training needs two running workers that can train and accept {title}, and this "
             f"network has {len(workers)}; start one with `aios worker join --allow-batch "
-            f"{'MODEL' if base else TABLES_ONLY}`, or train here with --local",
+            f"{'MODEL' if base else TABLES_ONLY}`, or train here with --local" + STARTING_TESTNET,
         )
     require_audits(offers, title)
     return workers

@@ -16,6 +16,7 @@ from p2p_aios.ledger.api import JobView, TrainingJob, envelope_of
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.node_jobs import list_node_jobs
 from p2p_aios.system.terminal import say, warn
+from p2p_aios.types.compute import JobKind
 from p2p_aios.types.node_jobs import JobResults, ListedJobs
 from p2p_aios.types.trainings import is_training_engine, is_training_part
 from p2p_aios.types.views import PAGE_MAX
@@ -23,6 +24,10 @@ from p2p_aios.types.work_history import BatchTotals, JobCourse, JobCourses
 from p2p_aios.units import Address, Amount, Hash
 
 _NONE_OPEN: Final = "This lists only open work. `aios job list --closed` lists what has ended."
+_STANDING: Final = (
+    "note: `standing` jobs are small tests that the chain itself gives to workers; nobody has "
+    "ordered them"
+)
 
 
 class _Line(NamedTuple):
@@ -54,6 +59,8 @@ def tell_jobs(after: Hash | None, *, is_closed: bool, only_trainings: bool) -> N
         say("", "other jobs")
     if lines or not own:
         _print_lines(lines, "payment")
+    if any(line.kind == JobKind.STANDING.name.lower() for line in lines):
+        warn(_STANDING)
     if not (lines or own or after or is_closed):
         warn(_NONE_OPEN)
 
@@ -137,7 +144,10 @@ def _describe_own(job: JobResults) -> _Line:
 
 
 def _describe_training(training: TrainingJob) -> _Line:
-    detail = describe_passed(training.part, training.order.work.parts)
+    work = training.order.work
+    detail = describe_passed(training.part, work.parts)
+    if work.base:
+        detail += f"; {work.base.title}"
     state = _state(training.status.name, training.code)
     return _Line(training.id, "training", state, detail, training.paid + training.escrow)
 
@@ -151,6 +161,8 @@ def _describe_jobs(id: Hash, jobs: Sequence[JobView]) -> _Line:
     detail = "parts: " + ", ".join(f"{count} {state.name.lower()}" for state, count in states)
     if all(envelope_of(job.specification) for job in jobs):
         detail += "; confidential"
+    if part.spec.base:
+        detail += f"; {part.spec.base.title}"
     state = "open" if first.state.is_open else "closed"
     kind = "training" if is_training_part(part) else f"batch {part.spec.engine.task}"
     return _Line(id, kind, state, detail, payment)
@@ -163,6 +175,8 @@ def _describe_totals(totals: BatchTotals) -> _Line:
         kind, detail = f"batch {task}", f"{detail}, {totals.rows:,} rows"
     if totals.is_confidential:
         detail += "; confidential, with copies" if totals.copies else "; confidential"
+    if totals.model:
+        detail += f"; {totals.model}"
     return _Line(totals.batch or totals.id, kind, "closed", detail, totals.pay)
 
 

@@ -174,6 +174,8 @@ def status(root: Folder = DEFAULT_ROOT, _json: JsonOption = False) -> None:
         console = TextConsole(width=None if sys.stdout.isatty() else PIPE_COLUMNS)
         for table in overview_tables(overview):
             console.print(table)
+        if not overview.is_ready:
+            say("it is still starting: a worker takes jobs once it is `running`")
     elif overview.orphans:
         say(
             f"the supervisor in {layout.root} is gone but {overview.orphans} of its processes run; "

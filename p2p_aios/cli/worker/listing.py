@@ -1,39 +1,42 @@
 """`aios worker list`: the workers, and what sites offer."""
 
-import time
-from collections.abc import Callable, Sequence
-from typing import Annotated, Any, Final, get_type_hints
+import shutil
+import textwrap
+from collections.abc import Sequence
+from typing import Annotated, Any, Final
 
 import typer
 
 from compute.contributor.offering import protection_text
 from compute.sdk.sites import list_sites
 from p2p_aios.cli.shell.display import (
-    emit_fields,
+    COLUMN_GAP,
     emit_json,
     json_version,
     plain_text,
     print_table,
     text_of,
 )
+from p2p_aios.cli.shell.names import named
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.api import Workers, WorkerView
 from p2p_aios.sdk.client import Client
-from p2p_aios.system.terminal import say
-from p2p_aios.types.compute import JobKind, WorkerCondition
+from p2p_aios.system.terminal import escape, say
+from p2p_aios.types.compute import JobKind
 from p2p_aios.types.pretrained import NO_BASES, TABLES_ONLY
 from p2p_aios.types.work_history import WorkerTotals
-from p2p_aios.units import Address, Amount, Millis
+from p2p_aios.units import AIOS, Address, Amount, Millis
 
-CONDITIONS: Final = {
-    WorkerCondition.READY: "ready",
-    WorkerCondition.MISSED: "just missed",
-    WorkerCondition.SILENT: "off (silent)",
-    WorkerCondition.STOPPED: "off (stopped)",
-}
+COLUMNS_MAX: Final = 100
+LABEL_COLUMNS_MAX: Final = 24
+"""A longer name of a table does not move the other lines to the right."""
+OFFER_FIELDS: Final = (
+    *("kinds", "batches", "lowest price", "machines"),
+    *("submitters", "protection", "bond", "home"),
+)
 
 
 def list_all(
@@ -43,7 +46,9 @@ def list_all(
 ) -> None:
     """List all workers with their work, and the sites with their tables and columns.
 
-    Machines, cores, speed and the names of models are each worker's own claim.
+    What a worker has earned is less its fees. Below the table, each offer names the workers that
+    make it. Machines, cores and the names of models are each worker's own claim. --json has all
+    fields, also a worker's speed and its last delivery.
 
     \b
     aios worker list
@@ -83,56 +88,68 @@ def _emit_workers(workers: Workers) -> None:
 
 def _print_workers(workers: Workers, is_private: bool) -> None:
     totals, gaps = ask(_count_work)
-    _print_rows(workers, lambda worker: _work_cells(worker, totals.get(worker.address)))
-    if gaps:
-        say(*gaps)
+    rows = [
+        [str(number), *_work_cells(worker, totals.get(worker.address))]
+        for number, worker in enumerate(workers, 1)
+    ]
+    print_table(("#", "worker", "state", "jobs", "done", "missed", "earned"), rows)
+    for gap in gaps:
+        say(*textwrap.wrap(gap, COLUMNS_MAX))
     say("")
-    _print_rows(workers, lambda worker: _offer_cells(worker, is_private))
-    for kind, cells in ((JobKind.TRAIN, _training_cells), (JobKind.BATCH, _batch_cells)):
-        if offering := [worker for worker in workers if kind in worker.kinds]:
-            say("")
-            _print_rows(offering, cells)
+    _print_wrapped(_group_offers([_describe_offer(worker, is_private) for worker in workers]))
 
 
-def _print_rows(
-    workers: Sequence[WorkerView], cells: Callable[[WorkerView], dict[str, str]]
-) -> None:
-    rows = [[format_address(worker.address), *cells(worker).values()] for worker in workers]
-    print_table(("worker", *cells(workers[0])), rows)
+def _work_cells(worker: WorkerView, totals: WorkerTotals | None) -> list[str]:
+    jobs = f"{worker.held} of {worker.capacity}"
+    cells = [format_address(worker.address), worker.condition.name.lower(), jobs]
+    if totals is None:
+        return [*cells, "-", "-", "-"]
+    earned = f"{totals.earned / AIOS:,.2f} AIOS"
+    return [*cells, f"{totals.delivered:,}", f"{totals.missed:,}", earned]
 
 
-def _work_cells(worker: WorkerView, totals: WorkerTotals | None) -> dict[str, str]:
-    return {
-        "condition": CONDITIONS[worker.condition],
-        "jobs": f"{worker.held} of {worker.capacity}",
-        "delivered": f"{totals.delivered:,}" if totals else "-",
-        "missed": f"{totals.missed:,}" if totals else "-",
-        "last delivered": ago_text(totals.last_delivered_ms) if totals else "-",
-        "earned less fees": earned_text(totals) if totals else "-",
-    }
+def _describe_offer(worker: WorkerView, is_private: bool) -> dict[str, str]:
+    """Put into words the fields of `OFFER_FIELDS` that apply to this worker."""
+    offer = {"kinds": plain_text([kind.name.lower() for kind in worker.kinds])}
+    if JobKind.BATCH in worker.kinds:
+        offer["batches"] = batches_text(worker)
+        offer["lowest price"] = text_of(worker.price_min, Amount) if worker.price_min else "fees"
+    if worker.machines:
+        offer["machines"] = f"{worker.machines}, with {worker.cores} cores"
+    if JobKind.TRAIN in worker.kinds:
+        submitters = ", ".join(map(format_address, worker.submitters or ())) or "itself"
+        offer["submitters"] = "anybody" if worker.submitters is None else submitters
+        offer["protection"] = protection_text(worker.protection)
+    if not is_private:
+        offer["bond"] = text_of(worker.bond, Amount)
+        offer["home"] = format_address(worker.home)
+    return offer
 
 
-def _offer_cells(worker: WorkerView, is_private: bool) -> dict[str, str]:
-    hints = get_type_hints(WorkerView, include_extras=True)
-    names = ["kinds"] if is_private else ["kinds", "speed", "bond", "home"]
-    return {name: text_of(getattr(worker, name), hints[name]) for name in names}
+def _group_offers(offers: Sequence[dict[str, str]]) -> list[tuple[str, str]]:
+    """Say each value once, with the numbers of the workers that have it."""
+    lines = []
+    for field in OFFER_FIELDS:
+        holders: dict[str, list[int]] = {}
+        for number, offer in enumerate(offers, 1):
+            if field in offer:
+                holders.setdefault(offer[field], []).append(number)
+        for place, (value, numbers) in enumerate(holders.items()):
+            who = "all" if len(numbers) == len(offers) else ", ".join(f"#{n}" for n in numbers)
+            lines.append(("" if place else field, f"{value} ({who})"))
+    return lines
 
 
-def _training_cells(worker: WorkerView) -> dict[str, str]:
-    named = ", ".join(map(format_address, worker.submitters or ())) or "itself"
-    return {
-        "protection": protection_text(worker.protection),
-        "submitters": "anybody" if worker.submitters is None else named,
-    }
-
-
-def _batch_cells(worker: WorkerView) -> dict[str, str]:
-    return {
-        "machines": str(worker.machines or "-"),
-        "cores": str(worker.cores or "-"),
-        "batches": batches_text(worker),
-        "lowest price": text_of(worker.price_min, Amount) if worker.price_min else "-",
-    }
+def _print_wrapped(fields: Sequence[tuple[str, str]]) -> None:
+    """Print names and their texts. A long text goes on below its beginning."""
+    labels = [escape(name) for name, _ in fields]
+    width = min(max(map(len, labels)), LABEL_COLUMNS_MAX) + len(COLUMN_GAP)
+    columns = min(shutil.get_terminal_size((COLUMNS_MAX, 0)).columns, COLUMNS_MAX)
+    wrapper = textwrap.TextWrapper(
+        columns, subsequent_indent=" " * width, break_long_words=False, break_on_hyphens=False
+    )
+    for label, (_, text) in zip(labels, fields, strict=True):
+        say(*wrapper.wrap((label + COLUMN_GAP).ljust(width) + escape(named(text))))
 
 
 def batches_text(worker: WorkerView) -> str:
@@ -143,31 +160,16 @@ def batches_text(worker: WorkerView) -> str:
     return ", ".join((TABLES_ONLY, *(f"{owner}/*" for owner in bases.owners), *models))
 
 
-def earned_text(totals: WorkerTotals) -> str:
-    return ("-" if totals.earned < 0 else "") + text_of(abs(totals.earned), Amount)
-
-
-def ago_text(moment_ms: Millis | None) -> str:
-    if moment_ms is None:
-        return "-"
-    seconds = max(0, int(time.time() - moment_ms / 1000))
-    for unit, unit_s in (("days", 86_400), ("h", 3600), ("min", 60)):
-        if seconds >= 2 * unit_s:
-            return f"{seconds // unit_s} {unit} ago"
-    return f"{seconds} s ago"
-
-
 def _print_sites(sites: list[dict[str, Any]]) -> None:
     for site in sites:
-        fields = {
-            "site": site["address"],
-            "kinds": plain_text(site["kinds"]),
-            "approval": "needed" if site["needs_approval"] else "not needed",
-            "last_seen": text_of(site["seen_ms"], Millis) + (" (off)" if site["is_off"] else ""),
-        }
-        say("")
-        emit_fields(fields)
-        tables = [
-            [name, ", ".join(names) or "not listed"] for name, names in site["tables"].items()
+        seen = text_of(site["seen_ms"], Millis) + (" (off)" if site["is_off"] else "")
+        fields = [
+            ("site", site["address"]),
+            ("kinds", plain_text(site["kinds"])),
+            ("approval", "needed" if site["needs_approval"] else "not needed"),
+            ("last seen", seen),
         ]
-        print_table(("table", "columns"), tables)
+        for name, columns in site["tables"].items():
+            fields.append((f"table {name}", ", ".join(columns) or "columns not listed"))
+        say("")
+        _print_wrapped(fields)

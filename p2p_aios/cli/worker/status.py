@@ -1,5 +1,6 @@
 """`aios worker status`: the worker on this machine, its machines, its work and its coins."""
 
+import time
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -11,19 +12,25 @@ from p2p_aios.cli.shell.arguments import JsonOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import change_session, current
-from p2p_aios.cli.worker.listing import CONDITIONS, ago_text, batches_text, earned_text
+from p2p_aios.cli.worker.listing import batches_text
 from p2p_aios.cli.worker.studies import SiteFolder
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
-from p2p_aios.types.compute import JobKind
+from p2p_aios.types.compute import JobKind, WorkerCondition
 from p2p_aios.types.work_history import WorkerTotals
-from p2p_aios.units import Amount
+from p2p_aios.units import Amount, Millis
 
 if TYPE_CHECKING:
     from compute.sdk.worker_status import WorkerStatus
 
+CONDITIONS: Final = {
+    WorkerCondition.READY: "ready",
+    WorkerCondition.MISSED: "just missed",
+    WorkerCondition.SILENT: "off (silent)",
+    WorkerCondition.STOPPED: "off (stopped)",
+}
 _STATES: Final = {True: "on", False: "off", None: "unknown"}
 
 
@@ -189,3 +196,17 @@ def _describe_totals(totals: WorkerTotals) -> dict[str, str]:
     if totals.round_bonds:
         fields["bonds of rounds"] = f"{text_of(totals.round_bonds, Amount)}, locked or lost"
     return fields
+
+
+def earned_text(totals: WorkerTotals) -> str:
+    return ("-" if totals.earned < 0 else "") + text_of(abs(totals.earned), Amount)
+
+
+def ago_text(moment_ms: Millis | None) -> str:
+    if moment_ms is None:
+        return "-"
+    seconds = max(0, int(time.time() - moment_ms / 1000))
+    for unit, unit_s in (("days", 86_400), ("h", 3600), ("min", 60)):
+        if seconds >= 2 * unit_s:
+            return f"{seconds // unit_s} {unit} ago"
+    return f"{seconds} s ago"
