@@ -109,8 +109,7 @@ const Studies = ({ found }) => html`
     <${Answer} of=${found}>${({ studies }) => (studies.length > 0 ? html`
       <${Table} isNarrow label="Studies" rows=${studies.toSorted(runningFirst).slice(0, ROWS)} columns=${GLANCE_COLUMNS} keyOf=${({ id }) => id} />
     ` : html`
-      <p class="empty">There is no study yet. In a study, sites calculate one result without copying their tables. To see the kinds:</p>
-      <${Command} text="aios study --help" />
+      <p class="empty">There is no study yet. In a study, sites calculate one result without copying their tables. <code>aios study --help</code> lists the kinds.</p>
     `)}<//>
   <//>
 `;
