@@ -8,7 +8,7 @@ first. The workers of AIOS import only installed modules. Importing this module 
 import ray
 from ray.job_config import JobConfig
 
-from compute.cluster.environment import NAMESPACE
+from compute.cluster.environment import NAMESPACE, is_closed
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.system.children import SOURCE
 
@@ -31,10 +31,11 @@ def open_driver(address: str, node_ip: str | None, *, is_own_source: bool = Fals
     is_own_source: its workers, which must be on this machine, import AIOS from where this process
     does. Otherwise they have the version of their raylet, which can be another one in an upgrade.
     """
-    is_closed = node_ip is not None and is_loopback(node_ip)  # All such raylets have 127.0.0.1.
+    if node_ip is not None and (is_loopback(node_ip) or is_closed(node_ip)):
+        node_ip = None  # All closed raylets have 127.0.0.1.
     ray.init(
         address=address,
-        _node_ip_address=None if is_closed else node_ip,
+        _node_ip_address=node_ip,
         namespace=NAMESPACE,
         job_config=InstalledOnly(_py_driver_sys_path=[str(SOURCE)] if is_own_source else None),
         log_to_driver=False,

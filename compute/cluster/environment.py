@@ -33,6 +33,8 @@ ROLE_LABEL: Final = "aios.io/role"
 """Ray label of the machines of the cluster's owner: `head`, or `owner` if it was attached."""
 LEAN_START: Final = "AIOS_RAY_LEAN"
 """Environment variable with which a testnet leaves out all of Ray that AIOS does not need."""
+CLOSED_START: Final = "AIOS_RAY_CLOSED"
+"""Environment variable that decides in place of the address, with 0 or 1. See `is_closed`."""
 LOCALHOST: Final = "127.0.0.1"
 """The only address with which Ray does not listen on all interfaces."""
 ACTOR_PREFIX: Final = "contributor:"
@@ -81,6 +83,12 @@ def resource_of(contributor: str) -> str:
 
 def is_lean_start() -> bool:
     return os.environ.get(LEAN_START) == "1"
+
+
+def is_closed(node_ip: str) -> bool:
+    """Whether the Ray of a machine with this address listens only on loopback."""
+    chosen = os.environ.get(CLOSED_START)
+    return chosen == "1" if chosen in ("0", "1") else is_loopback(node_ip)
 
 
 def machine_address(ray_address: str, node_name: str) -> str:

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from p2p_aios.codec.url import is_loopback
+from compute.cluster.environment import is_closed
 from p2p_aios.errors import Invalid, Unavailable
 
 MACHINE_PORTS: Final = range(10002, 20000)
@@ -29,7 +29,7 @@ _SERVERS: Final = (
 
 def describe_exposure(node_ip: str) -> str:
     """Say who can reach the Ray of a machine that has this address in its cluster."""
-    if is_loopback(node_ip):
+    if is_closed(node_ip):
         return "Ray listens only on loopback"
     return (
         "Ray's ports are open on all network interfaces, and only its token keeps others from "

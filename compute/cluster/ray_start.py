@@ -31,7 +31,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from compute.cluster import lean_ray
-from compute.cluster.environment import LOCALHOST, is_lean_start
+from compute.cluster.environment import LOCALHOST, is_closed, is_lean_start
 
 if __name__ == "__main__":
     lean_ray.import_ray()
@@ -43,7 +43,6 @@ from ray._private.utils import get_dashboard_dependency_error
 
 from compute.cluster.refusing_agent import start_refusing
 from compute.cluster.relay import start_relay
-from p2p_aios.codec.url import is_loopback
 
 NO_PORT: Final = -1
 """Ray's sign that a server does not run."""
@@ -67,7 +66,7 @@ _RAYLET: Any = ray._raylet
 """Without types."""
 
 
-def leave_out(is_closed: bool = False) -> None:
+def leave_out(closes: bool = False) -> None:
     """Make `ray start` in this process start as described above."""
     sys.modules.update(dict.fromkeys(OTHER_COMMANDS))  # type: ignore[arg-type]  # None: absent
     from ray.scripts import scripts
@@ -77,7 +76,7 @@ def leave_out(is_closed: bool = False) -> None:
     node.Node.start_api_server = _start_wanted_dashboard
     # Ray starts the server if its dependencies are installed.
     scripts.get_ray_client_dependency_error = _miss_ray_client
-    if is_closed:
+    if closes:
         services.resolve_ip_for_localhost = lambda _host: LOCALHOST
 
 
@@ -143,13 +142,12 @@ def _miss_ray_client() -> ImportError:
     return ImportError("AIOS does not use Ray Client")
 
 
-def _has_loopback_name(arguments: Sequence[str]) -> bool:
-    options = dict(argument.partition("=")[::2] for argument in arguments)
-    return is_loopback(options.get("--node-name", ""))
+def _find_node_name(arguments: Sequence[str]) -> str:
+    return dict(argument.partition("=")[::2] for argument in arguments).get("--node-name", "")
 
 
 if __name__ == "__main__":
-    leave_out(_has_loopback_name(sys.argv[1:]))
+    leave_out(is_closed(_find_node_name(sys.argv[1:])))
     from ray.scripts.scripts import main
 
     sys.argv = ["ray", "start", *sys.argv[1:]]
