@@ -23,9 +23,7 @@ from p2p_aios.units import Address, Amount, Hash, format_amount
 
 DRAWN: Final = (WorkerCondition.READY, WorkerCondition.MISSED)
 """The conditions in which a worker can be drawn for a training."""
-STARTING_TESTNET: Final = (
-    ". The workers of a testnet may still be warming up: see `aios testnet status`"
-)
+STARTING_TESTNET: Final = "(on a testnet, `aios testnet status` shows those that still warm up)"
 _OLDEST_OFFER: Final = BatchOffer(NOBODY, NOBODY, 0, 0, 0, Amount(0), 0)
 _BEST_OFFERS: Final = {3: _OLDEST_OFFER, 4: replace(_OLDEST_OFFER, arithmetic=2)}
 """The most that a worker can state in each version of `compute` that has no lists of engines."""
@@ -150,10 +148,9 @@ def require_workers(
         model = "MODEL" if spec.fetched_base else TABLES_ONLY
         raise Invalid(
             "no_worker",
-            f"no worker takes batches of {title}{others}; start one with "
+            f"no worker takes batches of {title}{others} {STARTING_TESTNET}; start one with "
             f"`aios worker join --allow-batch {model}` and let it "
             "warm up until it says `waiting for work`, or calculate here with --local"
-            + STARTING_TESTNET
             + advise_allowing(spec.fetched_base),
         )
     only_here = "this batch runs only with --local now"

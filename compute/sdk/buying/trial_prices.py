@@ -117,8 +117,9 @@ async def find_trainers(
         raise Invalid(
             "no_worker",
             f"a training needs two running workers that can train and accept {title}, and this "
-            f"network has {len(workers)}; start one with `aios worker join --allow-batch "
-            f"{'MODEL' if base else TABLES_ONLY}`, or train here with --local" + STARTING_TESTNET,
+            f"network has {len(workers)} {STARTING_TESTNET}; start one with "
+            f"`aios worker join --allow-batch {'MODEL' if base else TABLES_ONLY}`, "
+            "or train here with --local",
         )
     require_audits(offers, title)
     return workers
