@@ -23,7 +23,7 @@ from p2p_aios.system.terminal import join_lines
 from testnet.ensemble.state import read_state
 from testnet.folder.layout import layout_at
 from testnet.lab.bench import Measured
-from testnet.lab.bench.usage import family_usage
+from testnet.lab.bench.usage import family_usage, watch_family
 
 ENCODER: Final = "sentence-transformers/all-MiniLM-L6-v2"
 JOBS: Final = (
@@ -31,7 +31,7 @@ JOBS: Final = (
     "train site-a.csv --label income -o model",
     "predict new.csv --model model/model.onnx -o out.csv --confidential",
 )
-WATCHED_S_MAX: Final = 240
+WATCHED_SHARE: Final = 1 / 3
 """Processor time is that of the end of the pause, when all is unloaded."""
 JOIN_S_MAX: Final = 900
 CALL_S_MAX: Final = 60
@@ -89,10 +89,11 @@ def _measure_source(source: Path, idle_s: int, report: Callable[[str], None]) ->
             _run_jobs(shell)
             used = family_usage(pid)
             report(f"{used.memory_mb:.0f} MiB after the jobs; idle for {idle_s} s")
-            watched_s = min(idle_s, WATCHED_S_MAX)
-            time.sleep(idle_s - watched_s)
-            before = family_usage(pid)
-            time.sleep(watched_s)
+            time.sleep((1 - WATCHED_SHARE) * idle_s)
+            with watch_family(pid) as cpu_s:
+                before_s = cpu_s()
+                time.sleep(WATCHED_SHARE * idle_s)
+                cores = (cpu_s() - before_s) / (WATCHED_SHARE * idle_s)
             idle = family_usage(pid)
         finally:
             shell.run("testnet down")
@@ -102,7 +103,7 @@ def _measure_source(source: Path, idle_s: int, report: Callable[[str], None]) ->
         "after_jobs_mib": round(used.memory_mb),
         "idle_mib": round(idle.memory_mb),
         "idle_to_ready_ratio": round(idle.memory_mb / ready.memory_mb, 3),
-        "idle_cores": round((idle.cpu_s - before.cpu_s) / (idle.at_s - before.at_s), 3),
+        "idle_cores": round(cores, 3),
     }
 
 
