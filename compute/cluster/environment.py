@@ -56,8 +56,9 @@ RAY_SETTINGS: Final = {
 LOG_SETTINGS: Final = {
     "RAY_ROTATION_MAX_BYTES": str(1 << 20),
     "RAY_ROTATION_BACKUP_COUNT": "1",
-    # Otherwise each process writes all its counters into its log every minute.
-    "RAY_event_stats_print_interval_ms": "-1",
+    # Otherwise each process writes all its counters into its log every minute. With -1, which
+    # stops that in a raylet, the head writes them without any pause.
+    "RAY_event_stats_print_interval_ms": str(86_400_000),
 }
 """The user's environment can change them."""
 _LOADS_CODE: Final = re.compile(r"RAY_\w*(HOOK|PLUGINS)")

@@ -20,6 +20,7 @@ from compute.cluster.admission import check_admission, warn_if_unprotected
 from compute.cluster.environment import ensure_token, short_folder
 from compute.cluster.leftovers import processes_of
 from compute.cluster.ports import MACHINE_PORTS
+from compute.cluster.ray_files import logs_of
 from compute.contributor.standalone.own_cluster import ClusterRunner, OwnCluster
 from compute.contributor.standalone.own_head import OwnHead, open_cluster
 from p2p_aios.errors import Unavailable
@@ -174,6 +175,8 @@ def test_the_cluster_of_a_testnet_is_closed_and_survives_a_runtime_env():
         assert "runs no task with a runtime_env" in found["head"][0]
         hosts = {host.removeprefix("::ffff:") for host, _ in listeners(folder)}
         assert hosts == {"127.0.0.1", "127.0.0.2"}
+        logs = "".join(path.read_text() for path in logs_of(folder).glob("gcs_server.out*"))
+        assert logs.count("Gcs Debug state") == 1, "the head dumps its state only at the start"
 
 
 def test_the_dashboard_is_on_loopback_needs_the_token_and_calls_nobody():
