@@ -8,7 +8,6 @@ groups hides their lengths. The same keys and texts always give the same bytes, 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
 from typing import Annotated, Final
 
 from compute.batch.parts import (
@@ -35,6 +34,7 @@ from p2p_aios.storage.objects.part_keys import (
     envelope_of,
     part_locked,
 )
+from p2p_aios.system.idle import cache_while_used
 from p2p_aios.types.batches import PART_BYTES_MAX, PART_ROWS_MAX
 from p2p_aios.types.engines import EnginePart, EngineSpec
 from p2p_aios.types.request import BLOB_BYTES_MAX
@@ -242,7 +242,7 @@ def _decrypt_model(
     return blobs
 
 
-_decrypt_brought: Final = lru_cache(1)(_decrypt_model)
+_decrypt_brought: Final = cache_while_used(1)(_decrypt_model)
 """Decrypting a large model for each part would take as long as its rows."""
 
 

@@ -3,16 +3,19 @@
 import logging
 import os
 import time
-from collections.abc import Callable
-from functools import cache
+from collections.abc import Callable, Hashable
+from functools import cache, lru_cache
 from threading import Lock, Thread
-from typing import Final
+from typing import Final, Generic, TypeVar
+
+from p2p_aios.system.memory import release_memory
 
 IDLE_VARIABLE: Final = "AIOS_IDLE_SECONDS"
 IDLE_S: Final = 300
 IDLE_S_MAX: Final = 365 * 86_400
 
 log = logging.getLogger(__name__)
+T = TypeVar("T")
 
 
 def idle_s() -> int:
@@ -58,3 +61,25 @@ class IdleTimer:
             if left_s <= 0:
                 self._ends_s = None
             return left_s
+
+
+class IdleCache(Generic[T]):
+    """An `lru_cache` for models, which empties itself `idle_s` after the last call."""
+
+    def __init__(self, load: Callable[..., T], count_max: int) -> None:
+        self._find = lru_cache(count_max)(load)
+        self._idle = IdleTimer(self.cache_clear)
+
+    def __call__(self, *arguments: Hashable) -> T:
+        found = self._find(*arguments)
+        self._idle.note_use()
+        return found
+
+    def cache_clear(self) -> None:
+        """A calculation that has a model keeps it."""
+        self._find.cache_clear()
+        release_memory()
+
+
+def cache_while_used(count_max: int) -> Callable[[Callable[..., T]], IdleCache[T]]:
+    return lambda load: IdleCache(load, count_max)

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache, partial
+from functools import partial
 from math import prod
 from typing import Final
 
@@ -42,6 +42,7 @@ from compute.pretrained.api import Pretrained, find_base
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import require
+from p2p_aios.system.idle import cache_while_used
 from p2p_aios.types.model import ModelSpec, Objective
 
 ARITHMETIC: Final = 2
@@ -61,7 +62,7 @@ _RATES: Final = {
 _LAYER_US: Final = 1000
 _TOKEN_WORK: Final = 1 << 15
 """What a token costs in a layer, however narrow that is."""
-_open_scorer: Final = lru_cache(1)(LoraScorer)
+_open_scorer: Final = cache_while_used(1)(LoraScorer)
 """It keeps the base in memory for the next part."""
 
 

@@ -3,7 +3,6 @@
 import threading
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 import numpy as np
@@ -21,6 +20,7 @@ from compute.models.pytorch.running import import_extra, open_device, running, s
 from compute.models.scaffold import CorrectedSteps
 from compute.pretrained.api import Pretrained, find_base
 from compute.privacy.dp_sgd import DpSgd
+from p2p_aios.system.idle import cache_while_used
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelSpec, RecipeTerms, TrainingPlan
 
@@ -156,10 +156,10 @@ def check_trainable(device: str, *more: str) -> None:
     open_device(device)
 
 
-_scorer: Final = lru_cache(RECIPES_KEPT_MAX)(LoraScorer)
+_scorer: Final = cache_while_used(RECIPES_KEPT_MAX)(LoraScorer)
 
 
-@lru_cache(RECIPES_KEPT_MAX)
+@cache_while_used(RECIPES_KEPT_MAX)
 def _trainer(recipe: LoraRecipe, pretrained: Pretrained, device: str) -> "LoraTrainer":
     from compute.models.lora.training import LoraTrainer
 

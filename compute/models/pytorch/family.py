@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
 from math import prod
 from typing import Any, Final
 
@@ -20,6 +19,7 @@ from compute.models.pytorch.state import ModuleRecipe, TensorRole, split_paramet
 from compute.models.scaffold import CorrectedSteps
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
+from p2p_aios.system.idle import cache_while_used
 from p2p_aios.types.model import ModelSpec, RecipeTerms, TrainingPlan
 
 _UNITS_MIN: Final = 10
@@ -153,7 +153,7 @@ class RecipeModuleFamily(ModelFamily):
         import_extra()
 
 
-@lru_cache(MODULES_KEPT_MAX)
+@cache_while_used(MODULES_KEPT_MAX)
 def _scoring_module(recipe: ModuleRecipe) -> Any:
     """A panel scores many models in a round. Each call loads its own parameters."""
     from compute.models.pytorch.instance import open_module

@@ -2,7 +2,6 @@
 
 import threading
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
 from typing import Final
 
 import numpy as np
@@ -22,6 +21,7 @@ from compute.models.tabular.family import refuse_training
 from compute.models.vision.recipe import VisionRecipe
 from compute.pretrained.api import Pretrained, find_base
 from p2p_aios.errors import invariant
+from p2p_aios.system.idle import cache_while_used
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Objective, RecipeTerms
 
@@ -119,6 +119,6 @@ def head_outputs(recipe: VisionRecipe, parameters: Int32s, embeddings: Int32s) -
     return affine(embeddings, limbs_of(weights), bias)
 
 
-@lru_cache(ENCODERS_KEPT_MAX)
+@cache_while_used(ENCODERS_KEPT_MAX)
 def _encoder(base: Pretrained, arithmetic: int) -> ImageEncoder:
     return base.load_image_encoder(arithmetic)

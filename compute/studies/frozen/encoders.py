@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from functools import lru_cache
 from typing import Annotated, Final, TypeVar
 
 import numpy as np
@@ -31,6 +30,7 @@ from compute.pretrained.api import Pretrained, find_base, read_settings
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid
+from p2p_aios.system.idle import cache_while_used
 from p2p_aios.tables.names import quoted
 from p2p_aios.types.model import ModelSpec, Objective
 from p2p_aios.types.pretrained import AllowedBases
@@ -150,7 +150,7 @@ def with_head(
     return TrainedModel(features, AllowedFamily(spec, documents=(recipe,)), parameters)
 
 
-@lru_cache(1)
+@cache_while_used(1)
 def _text_encoder(base: Pretrained, arithmetic: int) -> Encoder:
     return base.load(Encoder, arithmetic)
 
