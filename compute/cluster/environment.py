@@ -59,6 +59,10 @@ LOG_SETTINGS: Final = {
     # Otherwise each process writes all its counters into its log every minute. With -1, which
     # stops that in a raylet, the head writes them without any pause.
     "RAY_event_stats_print_interval_ms": str(86_400_000),
+    # The log monitor would keep the files of a hundred ended workers open, also after they are
+    # deleted. So it opens one file at a time, and reads all new lines before it closes the file.
+    "RAY_LOG_MONITOR_MAX_OPEN_FILES": "1",
+    "RAY_LOG_MONITOR_NUM_LINES_TO_READ": str(1 << 20),
 }
 """The user's environment can change them."""
 _LOADS_CODE: Final = re.compile(r"RAY_\w*(HOOK|PLUGINS)")
