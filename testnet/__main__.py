@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from p2p_aios.errors import AiosError
+from p2p_aios.system.memory import release_regularly
 from p2p_aios.system.process import collect_rarely
 from p2p_aios.system.terminal import PlainFormatter, start_log
 from testnet.ensemble.readiness import until_ready
@@ -23,6 +24,7 @@ from testnet.folder.layout import layout_at
 
 def main() -> int:
     collect_rarely()
+    release_regularly()
     parser = argparse.ArgumentParser(prog="python -m testnet")
     parser.add_argument("folder", type=Path)
     parser.add_argument("--watch-parent", action="store_true", help="go down when stdin closes")

@@ -28,6 +28,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.system.addresses import describe_gone, is_address_gone
+from p2p_aios.system.memory import release_regularly
 from p2p_aios.system.process import ONE_THREAD, collect_rarely
 from p2p_aios.system.terminal import PlainFormatter, start_log
 from p2p_aios.types.gateway import (
@@ -76,6 +77,7 @@ def main(
     """Serve until an end; never returns. `more`: handlers besides the default ones."""
     begun = time.monotonic()
     collect_rarely()
+    release_regularly()
     frames_out = os.dup(1)
     os.dup2(2, 1)
     start_log(PlainFormatter("%(asctime)s %(name)s %(message)s"))

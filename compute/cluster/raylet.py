@@ -41,6 +41,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.disk import bound_log
+from p2p_aios.system.memory import release_regularly
 from p2p_aios.system.process import ending_signals
 
 LEAN_STORE_BYTES: Final = 80_000_000
@@ -370,6 +371,7 @@ class HeadContact:
 
 async def run_until_signalled(work: Callable[[], Awaitable[None]]) -> None:
     """Run `work` until it ends or one of `ending_signals` comes."""
+    release_regularly()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_cancel_on_signal, nursery.cancel_scope)
         await work()

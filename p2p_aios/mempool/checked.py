@@ -17,7 +17,7 @@ from p2p_aios.types.transaction import (
     check_transactions,
     raw_digest,
 )
-from p2p_aios.units import Hash
+from p2p_aios.units import Hash, Height
 
 CHECKED_COUNT_MAX: Final = 65_536
 """Largest number of valid transactions in the cache."""
@@ -105,8 +105,19 @@ class CheckedCache:
         self._checked[checked.raw] = checked
         self._bytes += len(checked.raw)
         while len(self._checked) > self._count_max or self._bytes > self._bytes_max:
-            _, oldest = self._checked.popitem(last=False)
-            self._bytes -= len(oldest.raw)
+            self._forget_oldest()
+
+    def forget_expired(self, height: Height) -> None:
+        """Remove the oldest ones, as far as no block after this height may include them.
+
+        Otherwise even a quiet node would grow for days, until the cache is full.
+        """
+        while self._checked and next(iter(self._checked.values())).body.expires <= height:
+            self._forget_oldest()
+
+    def _forget_oldest(self) -> None:
+        _, oldest = self._checked.popitem(last=False)
+        self._bytes -= len(oldest.raw)
 
     def check_all(self, raws: Sequence[bytes]) -> list[CheckedTransaction | Invalid]:
         """Check several transactions. Returns the result or the error of each.

@@ -10,7 +10,8 @@
 - **Dead peers.** A peer that is stopped or unplugged does not close its connection. Here a quiet
   connection sends pings, and is closed if nothing arrives for `SILENCE_S`.
 - **Memory.** If a peer sends more than it may, libp2p only logs this and keeps all data in memory.
-  Here the memory is limited.
+  Here the memory is limited. libp2p also keeps an event for each stream that has ended while it was
+  read. Here these are removed.
 """
 
 import struct
@@ -94,6 +95,11 @@ class YamuxConnection(Yamux):
         if self._heard.holds(length):  # So it needs no time limit.
             return await self._heard.read(length)
         return bytes(await super()._read_data_body(length))
+
+    def _sweep_stale_streams(self, now: float | None = None) -> int:
+        for ended in self.stream_events.keys() - self.streams.keys():
+            del self.stream_events[ended]
+        return int(super()._sweep_stale_streams(now))
 
     async def _measure_rtt_loop(self) -> None:
         """Replaces the ping of libp2p, which comes every 30 s and does not detect dead peers."""

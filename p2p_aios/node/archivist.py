@@ -58,7 +58,6 @@ class Archivist:
         self._chain = chain
         self._store = store
         self._lock = threading.Lock()
-        self._recorded = {task.id: task for task in store.archived_tasks()}
         self._looked: Height | None = None
         self._counts: dict[bytes, int] = defaultdict(int)
         """By table prefix: how many numbered records were read."""
@@ -118,7 +117,7 @@ class Archivist:
     def _record(self, keeper: Keeper[Any], key: bytes) -> bool:
         """Add the new blobs of a record to the archive. Returns whether more may follow."""
         id = keeper.table.prefix + key if keeper.has_prefix else key
-        known = self._recorded.get(id)
+        known = self._store.archived_task(id)
         if known is not None and known.is_finished:
             return False
         steps = 0 if known is None else known.rounds
@@ -145,11 +144,10 @@ class Archivist:
             self._archive(id, KeptBlobs(set(cids_in(record))))
 
     def _is_aging(self, id: bytes, period_ms: Millis | None) -> bool:
-        known, now_ms = self._recorded.get(id), self._chain.tip.timestamp_ms
+        known, now_ms = self._store.archived_task(id), self._chain.tip.timestamp_ms
         return known is None or bool(period_ms and now_ms - known.since_ms > period_ms // RENEWALS)
 
     def _archive(self, id: bytes, kept: KeptBlobs) -> None:
         progress = ArchivedTask(id, kept.steps, kept.is_finished, self._chain.tip.timestamp_ms)
         blobs = {BlobRole.ROUND: set(kept.inputs), BlobRole.MODEL: set(kept.results)}
         self._store.archive(progress, blobs)
-        self._recorded[id] = progress

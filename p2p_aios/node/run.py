@@ -38,6 +38,7 @@ from p2p_aios.node.serving.process import open_rpc_process
 from p2p_aios.node.work.engines import EngineListing
 from p2p_aios.node.work.naming import name_founder
 from p2p_aios.sdk.names import NAMES_S, label_members
+from p2p_aios.system.memory import release_regularly
 from p2p_aios.system.names import remember_names
 from p2p_aios.system.process import ending_signals, spare_collector
 from p2p_aios.system.support import require_linux
@@ -73,6 +74,7 @@ def run_node(
     genesis = load_genesis(config.node.genesis)
     identity = load_identity(config)
     spare_collector()
+    release_regularly()
     try:
         trio.run(_run_until_signal, config, genesis, identity, program, engines)
     except BaseExceptionGroup as group:

@@ -351,9 +351,9 @@ class BlobStore:
             self._archive.record(task, blobs)
             self._enter_archive(filter(self._archive.holds, set().union(*blobs.values())))
 
-    def archived_tasks(self) -> list[ArchivedTask]:
+    def archived_task(self, id: bytes) -> ArchivedTask | None:
         with self._lock:
-            return self._archive.tasks()
+            return self._archive.find_task(id)
 
     def retention(self, cid: Cid, time_of: Callable[[Height], Millis]) -> BlobRetention:
         """Until when a blob is kept. time_of: when the chain will reach a height."""

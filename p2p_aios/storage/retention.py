@@ -95,10 +95,10 @@ class BlobArchive:
     def close(self) -> None:
         self._database.close()
 
-    def tasks(self) -> list[ArchivedTask]:
+    def find_task(self, id: bytes) -> ArchivedTask | None:
         with self._transaction() as database:
-            rows = database.execute("SELECT * FROM tasks").fetchall()
-        return [ArchivedTask(id, rounds, bool(done), since) for id, rounds, done, since in rows]
+            row = database.execute("SELECT * FROM tasks WHERE id = ?", (id,)).fetchone()
+        return None if row is None else ArchivedTask(id, row[1], bool(row[2]), row[3])
 
     def record(self, task: ArchivedTask, blobs: Mapping[BlobRole, Iterable[Cid]]) -> None:
         """Add blobs to a task. After a crash, all are recorded or none."""

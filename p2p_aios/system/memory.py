@@ -4,12 +4,18 @@ import ctypes
 import gc
 import os
 import re
+import time
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
+from threading import Thread
+from typing import Final
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.system.copies.folder import count_mapped_bytes
 from p2p_aios.system.cores import list_groups, read_setting
+
+RELEASE_S: Final = 120.0
 
 
 def free_bytes(root: Path = Path("/")) -> int:
@@ -43,6 +49,19 @@ def release_memory() -> None:
     gc.collect()
     if trim := getattr(ctypes.CDLL(None), "malloc_trim", None):  # glibc keeps what was freed.
         trim(0)
+
+
+@cache  # Once in a process.
+def release_regularly() -> None:
+    """For a program that runs for months. Python collects old garbage only after two million new
+    objects (see `process.COLLECT_OBJECTS`), so a quiet program would grow for days until then."""
+
+    def release_for_ever() -> None:
+        while True:
+            time.sleep(RELEASE_S)
+            release_memory()
+
+    Thread(target=release_for_ever, name="releasing", daemon=True).start()
 
 
 def _read_rooms(root: Path, mapped: int) -> Iterator[int]:

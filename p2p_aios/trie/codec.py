@@ -19,7 +19,6 @@ says what something is, and the pash says how much it is worth.
 import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import cache
 from typing import Final
 
 from p2p_aios.codec import cbor
@@ -110,8 +109,8 @@ class NodeCodec:
 
     def _branch(self, bits: bytes, links: bytes, value: bytes | None, ids: bytes) -> Branch:
         bitmap, width = int.from_bytes(bits, "big"), self.link_bytes
-        occupied = _slots(bitmap)
-        if len(bits) != 2 or not occupied or len(links) != width * len(occupied):
+        occupied = _slots(bitmap) if len(bits) == 2 else ()
+        if not occupied or len(links) != width * len(occupied):
             raise _malformed("a branch's bitmap and links disagree")
         children: list[bytes | None] = [None] * SLOTS
         at = id_at = 0
@@ -240,9 +239,12 @@ class NodeCodec:
         return bitmap, _links_start(stored), len(stored) - ID_BYTES * bitmap.bit_count()
 
 
-@cache
+_LOW_SLOTS: Final = [tuple(bit for bit in range(8) if byte >> bit & 1) for byte in range(256)]
+_HIGH_SLOTS: Final = [tuple(8 + slot for slot in slots) for slots in _LOW_SLOTS]
+
+
 def _slots(bitmap: int) -> tuple[int, ...]:
-    return tuple([slot for slot in range(SLOTS) if bitmap >> slot & 1])
+    return _LOW_SLOTS[bitmap & 0xFF] + _HIGH_SLOTS[bitmap >> 8]
 
 
 def _links_start(stored: bytes) -> int:

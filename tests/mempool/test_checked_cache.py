@@ -128,3 +128,13 @@ def test_a_batch_gets_the_results_of_single_checks():
     for raw, refusal in zip(raws[1::2], results[1::2], strict=True):
         with pytest.raises(Invalid, match=refusal.code):
             check_transaction(raw, CHAIN, RULEBOOK.vocabulary)
+
+
+def test_those_that_have_expired_are_forgotten():
+    cache = CheckedCache(CHAIN, RULEBOOK.vocabulary)
+    for nonce in range(3):
+        cache.remember(signed(nonce))
+    cache.forget_expired(Height(8))
+    assert len(cache) == 3
+    cache.forget_expired(Height(9))
+    assert len(cache) == 0

@@ -9,6 +9,7 @@ from libp2p.crypto.secp256k1 import create_new_key_pair
 from libp2p.peer.id import ID
 from libp2p.security.noise.io import NoisePacketReadWriter
 from libp2p.security.secure_session import SecureSession
+from libp2p.stream_muxer.exceptions import MuxedStreamError
 from libp2p.stream_muxer.yamux import yamux
 from trio.testing import wait_all_tasks_blocked
 
@@ -86,3 +87,20 @@ async def test_pings_are_rare_while_data_flows_both_ways(writes, pings, autojump
         assert kinds.count(yamux.TYPE_PING) == pings
         await stream.conn.event_closed.wait()
         assert autojump_clock.current_time() == 15 + SILENCE_S
+
+
+async def test_nothing_stays_of_a_stream_that_ends_while_it_is_read(autojump_clock):  # noqa: ARG001
+    async def read(stream):
+        with pytest.raises(MuxedStreamError):
+            await stream.read(1)
+
+    async with connected() as (stream, peer):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(read, stream)
+            await wait_all_tasks_blocked()
+            await peer.write_msg(frame(yamux.TYPE_DATA, yamux.FLAG_RST))
+        for _ in range(int(yamux._STALE_STREAM_SWEEP_INTERVAL) + 1):
+            await peer.write_msg(frame(yamux.TYPE_PING, yamux.FLAG_SYN))
+            await trio.sleep(1)
+        assert not stream.conn.event_shutting_down.is_set()
+        assert not stream.conn.stream_events

@@ -114,10 +114,12 @@ def test_a_wrong_period_is_refused(tmp_path, value, code):
 
 
 @pytest.mark.slow
-def test_a_testnet_keeps_for_ever_unless_it_is_told_otherwise(tmp_path):
+def test_a_testnet_keeps_models_for_ever_unless_it_is_told_otherwise(tmp_path):
     create(layout_at(tmp_path / "net"), Wish(nodes=1, workers=0))
     config = load_config(next((tmp_path / "net").rglob("*.toml")))
-    assert config.store == StoreSection(), "an earlier release would refuse the new keys"
+    assert config.store == StoreSection(keep_history_days=1), (
+        "an earlier release would refuse the new keys"
+    )
     genesis = load_genesis(config.node.genesis)
     assert retention_periods(config.store, genesis) == FOR_EVER
     assert periods_of(tmp_path, "keep_rounds_days = 1", genesis).rounds_ms == DAY_MS
@@ -138,10 +140,11 @@ async def test_what_was_settled_before_the_start_is_found_before_anything_is_del
     archivist.collect(LATE)
     assert set(backend.blobs) == set(map(cid_of, ROLES.keys() - {b"stranger", b"model 1"}))
     assert list(archivist.missing_models) == [(cid_of(b"model 1"), None)]
-    recorded = backend.blobs.archived_tasks()
+    recorded = backend.blobs.archived_task(task)
+    assert recorded.is_finished
     await backend.finalize()
     Archivist(backend.chain, backend.blobs).collect(LATE)
-    assert backend.blobs.archived_tasks() == recorded, "a restart does not begin the time anew"
+    assert backend.blobs.archived_task(task) == recorded, "a restart does not begin the time anew"
 
 
 async def test_a_task_that_waits_for_an_approval_keeps_its_blobs(backend):

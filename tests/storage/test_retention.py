@@ -82,7 +82,7 @@ def test_other_periods_apply_to_what_is_archived_already(store):
     store.collect(PINNED + 1)
     store.close()
     again = BlobStore(store.root, periods=RetentionPeriods(models_ms=None, rounds_ms=1))
-    assert again.archived_tasks() == [ArchivedTask(b"task", 1, True, 0)]
+    assert again.archived_task(b"task") == ArchivedTask(b"task", 1, True, 0)
     assert again.bytes_needed == 0
     assert again.collect(PINNED + 1, 99 * DAY_MS) == (update,)
     assert told(again, model) == "for ever"

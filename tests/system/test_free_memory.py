@@ -1,5 +1,8 @@
 """The memory that a process can still take."""
 
+import subprocess
+import sys
+
 import pytest
 
 from p2p_aios.system.memory import free_bytes
@@ -28,3 +31,23 @@ def test_the_tightest_limit_counts_and_cached_files_are_free(
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
     assert free_bytes(tmp_path) == free
+
+
+def test_old_garbage_is_collected_in_a_quiet_program():
+    program = """
+import gc, threading
+from p2p_aios.system import memory
+
+class Cycle:
+    def __del__(self):
+        collected.set()
+
+collected, old = threading.Event(), Cycle()
+old.itself = old
+gc.collect()
+del old
+memory.RELEASE_S = 0.01
+memory.release_regularly()
+assert collected.wait(60)
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)

@@ -105,6 +105,7 @@ MALFORMED = {
     "filler nibble not zero": b"\x83\x00\x41\x21\x41a",
     "no hex prefix": b"\x83\x00\x40\x41a",
     "bitmap of one byte": b"\x83\x02\x41\x0c\x58\x40" + bytes(64),
+    "bitmap of three bytes": b"\x83\x02\x43\x01\x00\x0c\x58\x40" + bytes(64),
     "bitmap of nothing": b"\x83\x02\x42\x00\x00\x40",
     "more links than bits": b"\x83\x02\x42\x00\x01\x58\x40" + bytes(64),
     "leaf of four": b"\x84\x00\x41\x20\x41a\x41b",

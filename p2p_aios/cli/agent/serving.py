@@ -26,6 +26,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import parse_listen, parse_url
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.memory import release_regularly
 from p2p_aios.system.process import ending_signals, spare_collector
 from p2p_aios.system.terminal import log_to_stderr, say
 from p2p_aios.types.model_records import check_name
@@ -311,6 +312,7 @@ async def _run(agents: list["HubAgent"], settings: "HubSettings") -> None:
             return
         url = await nursery.start(serve_hub, agents, settings, client, home)
         spare_collector()
+        release_regularly()
         with trio.open_signal_receiver(*ending_signals()) as signals:
             _announce(agents, url)
             await anext(aiter(signals))

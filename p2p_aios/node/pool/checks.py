@@ -14,7 +14,7 @@ import trio
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.mempool.checked import CheckedCache
 from p2p_aios.types.transaction import CheckedTransaction
-from p2p_aios.units import Hash
+from p2p_aios.units import Hash, Height
 
 CHECKS_HERE_MAX: Final = 1
 """Up to this number of transactions are checked without a worker thread. Starting a thread costs
@@ -49,6 +49,9 @@ class SharedChecks:
     def result(self, raw: bytes) -> CheckedTransaction:
         """As `check` for one transaction, after `check_ahead`. It lets no other task run."""
         return self._cache.check(raw)
+
+    def forget_expired(self, height: Height) -> None:
+        self._cache.forget_expired(height)
 
     async def check_ahead(
         self, raws: Sequence[bytes], limiter: trio.CapacityLimiter | None = None

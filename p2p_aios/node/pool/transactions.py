@@ -210,6 +210,7 @@ class TransactionPool:
             self.outcomes.settle(block.transactions)
             self._hearing.note_block()
         self.mempool.forget_finalized(_nonces_after(final), height)
+        self._checks.forget_expired(height)
         for backlog in (self._client_backlog, self._gossip_backlog):
             for block in final:
                 backlog.note_block(block.block.header.timestamp_ms, block.transactions)

@@ -24,6 +24,7 @@ from p2p_aios.node.serving.messages import FRAME_BYTES_MAX, Begin, NodeFrame
 from p2p_aios.node.serving.node_link import NodeLink
 from p2p_aios.rpc.hosting import host_rpc
 from p2p_aios.store.reading import open_reading
+from p2p_aios.system.memory import release_regularly
 from p2p_aios.system.process import spare_collector
 
 LISTENERS_MAX: Final = 8
@@ -37,6 +38,7 @@ def main(rulebook: Rulebook = RULEBOOK) -> None:
     """Serve until the node ends. Never returns. rulebook: must be that of the node."""
     os.nice(int(sys.argv[1]) if sys.argv[1:] else RpcSection().niceness)
     spare_collector()
+    release_regularly()
     node = socket.socket(fileno=0)
     begin, descriptors = _receive_begin(node)
     configure_logging(LogSection(begin.log_level, begin.log_format))

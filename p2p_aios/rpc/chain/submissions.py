@@ -182,6 +182,7 @@ class Submissions:
                 tip = snapshot.tip()
                 height = Height(0) if tip is None else tip.height
                 state = FinalizedState(snapshot)
+                self._checked.forget_expired(height)
                 return [self._find_fault(state, height, each.raw) for each in submissions]
         except Unavailable as fault:
             return [fault] * len(submissions)
