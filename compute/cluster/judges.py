@@ -33,6 +33,8 @@ PATIENCE_SHARE: Final = 1 / 3
 REST_S: Final = 60.0
 """A machine gets no work for so long after the validator's own has had to step in."""
 _FAULTS: Final = (AiosError, TimeoutError, ray.exceptions.RayError)
+_ACTOR: Final[Any] = ray.remote(ComputingActor)
+"""It is made once, because a driver and its head keep each such class until the driver ends."""
 
 log = logging.getLogger(__name__)
 
@@ -209,7 +211,7 @@ def _is_trusted(node: Mapping[str, Any]) -> bool:
 
 
 def _start_actor(node_id: str) -> Any:
-    remote = ray.remote(ComputingActor).options(
+    remote = _ACTOR.options(
         num_cpus=0,
         max_restarts=-1,
         max_task_retries=0,

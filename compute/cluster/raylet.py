@@ -57,6 +57,7 @@ START_SETTINGS: Final = {
     # The head would remember 100,000 of each, and standing work adds tasks for ever.
     "RAY_task_events_max_num_task_in_gcs": "2000",
     "RAY_maximum_gcs_destroyed_actor_cached_count": "200",
+    "RAY_maximum_gcs_dead_worker_cached_count": "200",
 }
 """The user's environment can change them."""
 LEAN_SETTINGS: Final = {
