@@ -24,6 +24,8 @@ LOOK_S: Final = 1.0
 SEARCH_S: Final = 10.0
 """Time between two searches for parts for which nobody has asked."""
 LOOK_S_MAX: Final = 10.0
+AWAITED_MAX: Final = 1024
+"""A worker that checks no orders never learns an outcome, so it forgets its oldest parts."""
 TOLD_MAX: Final = 256
 
 log = logging.getLogger(__name__)
@@ -39,6 +41,8 @@ class PartOutcomes:
         """job: a part, as it was when the worker had it."""
         if (job.id, job.nonce) not in self._told:
             self._awaited.setdefault(job.id, job)
+        if len(self._awaited) > AWAITED_MAX:
+            del self._awaited[next(iter(self._awaited))]
 
     async def follow(
         self, orders: ProvenOrders, is_held: Callable[[ComputeJob], bool] = lambda _: False
@@ -74,7 +78,7 @@ class PartOutcomes:
         proven = await orders.prove(JOBS, given.id)
         job, height = proven.record, proven.header.height
         if job is None and height > given.deadline:
-            del self._awaited[given.id]  # The chain has forgotten it.
+            self._awaited.pop(given.id, None)  # The chain has forgotten it.
         if job is None or height < given.deadline - given.order.window_blocks:
             return
         if job.nonce == given.nonce and job.status is JobStatus.ASSIGNED:
@@ -94,7 +98,7 @@ class PartOutcomes:
             log.warning("%s: missed its window of %d blocks", name, job.order.window_blocks)
         else:
             log.info("%s: taken back before the end of its window", name)
-        del self._awaited[job.id]
+        self._awaited.pop(job.id, None)
         self._told[job.id, given.nonce] = None
         if len(self._told) > TOLD_MAX:
             del self._told[next(iter(self._told))]

@@ -63,6 +63,9 @@ class SiteLog:
         self._spare = self.path.with_suffix(".spare")
         self._database: sqlite3.Connection | None = None
         self._turn = threading.RLock()
+        self._names: Mapping[str, str] = {}
+        self._last_named = 0
+        """The notes up to this one have been compared with `_names`."""
 
     def note(self, work: Hash, step: int | None = None, **facts: Any) -> None:
         """Add to what the later entries of a request say, or those of one of its rounds."""
@@ -86,12 +89,16 @@ class SiteLog:
 
     def add_names(self, names: Mapping[str, str]) -> None:
         """By address. A new member can submit work before this process has heard of its name."""
-        for note, text in self.run(
-            "SELECT note, facts FROM notes WHERE instr(facts, ?)", _NAMELESS
-        ):
+        if not names:
+            return
+        after = self._last_named if names == self._names else 0
+        ((last,),) = self.run("SELECT coalesce(max(note), 0) FROM notes")
+        nameless = "SELECT note, facts FROM notes WHERE note > ? AND instr(facts, ?)"
+        for note, text in self.run(nameless, after, _NAMELESS):
             if name := names.get((facts := json.loads(text))["submitter"]):
                 named = json.dumps(facts | {"submitter_name": name})
                 self.run("UPDATE notes SET facts = ? WHERE note = ?", named, note)
+        self._names, self._last_named = dict(names), last
 
     def note_data(self, work: Hash, step: int | None, data: UsedData, **facts: Any) -> None:
         """With the approval of exactly this data, if there is one. Also raises as `RequestDesk`."""
@@ -149,7 +156,7 @@ class SiteLog:
     def close(self) -> None:
         if self._database is not None:
             self._database.close()
-        self._database = None
+        self._database, self._last_named = None, 0
 
     __del__ = close
 

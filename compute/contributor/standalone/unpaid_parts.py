@@ -69,7 +69,9 @@ class OutputKeeper:
     async def _close(self, visit: NodeVisit, id: JobId) -> None:
         """The absence of a job proves nothing: the node may be behind."""
         job = (await visit.watch.prove(JOBS, id)).record
-        if job is not None and not job.status.is_open:
+        if job is None:
+            self._agent.outputs.remove_old()
+        elif not job.status.is_open:
             if because := UNPAID_BECAUSE.get(job.code or ""):
                 log.warning("job %s: not paid, because %s", id.hex()[:16], because)
             self._agent.outputs.remove(id)

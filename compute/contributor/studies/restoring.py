@@ -44,6 +44,7 @@ _STATX_BIRTH: Final = 0x800
 _STATX_BYTES: Final = 256
 _STATX: Final = struct.Struct("=I76xqI")
 """The mask, and the seconds and nanoseconds of the birth (Linux, `stat.h`)."""
+_LIBC: Final = ctypes.CDLL(None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +139,7 @@ def _identify(witness: Path) -> Hash | None:
 
 def _read_birth_ns(path: Path) -> int | None:
     """None unless Linux tells it for this file system. Python has no call for it."""
-    statx = getattr(ctypes.CDLL(None), "statx", None)
+    statx = getattr(_LIBC, "statx", None)
     told = ctypes.create_string_buffer(_STATX_BYTES)
     if statx is None or statx(_AT_WORKING_FOLDER, os.fsencode(path), 0, _STATX_BIRTH, told):
         return None

@@ -121,7 +121,9 @@ class OfferedSite:
 
     async def _close_ended(self, visit: NodeVisit) -> None:
         journals = list_journals(self.holdings.folder)
-        for id in self._ended.keys() - {journal.study for journal in journals}:
+        begun = {journal.study for journal in journals}
+        self.holdings.unlisted &= begun  # A study without a journal runs no app.
+        for id in self._ended.keys() - begun:
             self._ended.pop(id).errand.end()
         for journal in journals:
             if journal.study in self._open or journal.study in self._ended:
