@@ -27,6 +27,7 @@ from p2p_aios.units import ZERO_HASH
 from tests.compute.export.training import play_round, register_worker
 from tests.compute.fairness.loans import TEST, TRAIN, rows_for
 from tests.compute.lesson import blob_of
+from tests.node.pruning import prune_all
 from tests.rpc.world import ALICE
 
 ODD = "=1|<b>$x^$"
@@ -150,6 +151,18 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
         node.call(node.backend.act, (ALICE, OrderAudit(1, 4)))
         node.call(answer_open_audit, node.backend)
     assert "unfit, and nothing can be counted" in aios("verify fairness loans --standard 4").out
+
+
+def test_an_audit_is_repeated_after_its_blocks_are_pruned(aios, node):
+    aios(f"{PUBLISH} --parity-gap 0.5")
+    aios("fairness audit loans --standard 1 --key alice --no-wait")
+    aios("model export loans -o model")
+    with node.paused():
+        node.call(answer_open_audit, node.backend)
+        node.call(prune_all, node.backend)
+    aios("node checkpoint --out checkpoint.json")
+    for model in ("loans", "model", aios.task, "model --checkpoint checkpoint.json"):
+        assert aios(f"verify fairness {model} --standard 1 --json").json["verified"]
 
 
 @pytest.mark.usefixtures("keys", "node")

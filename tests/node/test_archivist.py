@@ -117,9 +117,7 @@ def test_a_wrong_period_is_refused(tmp_path, value, code):
 def test_a_testnet_keeps_models_for_ever_unless_it_is_told_otherwise(tmp_path):
     create(layout_at(tmp_path / "net"), Wish(nodes=1, workers=0))
     config = load_config(next((tmp_path / "net").rglob("*.toml")))
-    assert config.store == StoreSection(keep_history_days=1), (
-        "older releases know only this key"
-    )
+    assert config.store == StoreSection(keep_history_days=1), "older releases know only this key"
     genesis = load_genesis(config.node.genesis)
     assert retention_periods(config.store, genesis) == FOR_EVER
     assert periods_of(tmp_path, "keep_rounds_days = 1", genesis).rounds_ms == DAY_MS
