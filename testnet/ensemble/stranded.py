@@ -75,6 +75,8 @@ async def _skip_ahead(ensemble: Ensemble, node: ServiceProcess, url: str) -> Non
         await trio.run_process(command, env=environment, capture_stdout=True, capture_stderr=True)
 
     LOG.info("%s lacks blocks that no other node keeps, so it fetches a snapshot", name)
+    config = load_config(config_file)
+    users_folders = set(config.node.data.glob("until-*"))
     checkpoint.unlink(missing_ok=True)
     await run("checkpoint", "--rpc", url, "--out", str(checkpoint))
     with kept_down(ensemble.layout, name):
@@ -82,7 +84,6 @@ async def _skip_ahead(ensemble: Ensemble, node: ServiceProcess, url: str) -> Non
             await trio.sleep(POLL_S)
         await run("snapshot", str(checkpoint), "--config", str(config_file))
     checkpoint.unlink()
-    config = load_config(config_file)
     if config.store.keep_history_days not in (None, math.inf):  # It would drop these blocks, too.
-        for earlier in config.node.data.glob("until-*"):
+        for earlier in set(config.node.data.glob("until-*")) - users_folders:
             shutil.rmtree(earlier)
