@@ -101,6 +101,16 @@ def test_it_says_what_takes_the_disk_and_warns_before_it_is_full(
     assert "'warning', 'detail': 'only 100.0 MB are free" in told
 
 
+def test_a_place_that_cannot_be_read_is_left_out(tmp_path, monkeypatch):
+    """As for another user in a private folder. This obstacle also holds for root."""
+    monkeypatch.chdir(tmp_path)
+    Path(".testnet").symlink_to("x" * 300)
+    (ray := tmp_path / ("aios-" + "0" * 16)).mkdir()
+    (ray / "file").write_bytes(os.urandom(10**6))
+    monkeypatch.setattr(space, "SHORT_TEMPORARY", tmp_path)
+    assert any(str(ray) in finding.detail for finding in space.survey_space(None, None))
+
+
 def test_a_healthy_node_is_found_healthy(
     run: Run, node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -37,13 +37,16 @@ def survey_space(home: Path | None, config: Path | None) -> Iterator[Finding]:
 
     config: the file of a node. Without it, the testnet in the current folder is listed.
     """
-    places = [*_list_home(home), *_list_kernels(), *_list_models()]
+    listings = [_list_home(home), _list_kernels(), _list_models()]
     if config is None:
-        places += _list_testnet(Layout(DEFAULT_ROOT))
+        listings.append(_list_testnet(Layout(DEFAULT_ROOT)))
     else:
         with suppress(AiosError):  # Another check has said what is wrong with the file.
-            places += _list_node(load_config(config))
-    places += _list_ray(SHORT_TEMPORARY)
+            listings.append(_list_node(load_config(config)))
+    places: list[Place] = []
+    for listing in (*listings, _list_ray(SHORT_TEMPORARY)):
+        with suppress(OSError):  # A folder that this user cannot read must not hide all findings.
+            places += listing
     disks: dict[int, Path] = {}
     for place in places:
         if place.size_bytes >= LISTED_BYTES_MIN:
