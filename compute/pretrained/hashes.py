@@ -95,7 +95,7 @@ class FileHasher:
                 for folder in (home, home / "hashes"):
                     folder.mkdir(0o700, parents=True, exist_ok=True)
                 replace_file(home / "hashes" / name, note)
-                trim_cache((home / "hashes").iterdir(), HASH_BYTES_MAX)
+                trim_cache((home / "hashes").glob("[0-9a-f]" * NOTE_DIGITS), HASH_BYTES_MAX)
             except OSError as error:
                 warn_if_home_is_read_only(error)
 

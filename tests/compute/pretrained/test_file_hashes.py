@@ -70,6 +70,14 @@ def test_a_note_that_is_damaged_or_open_to_others_is_replaced(file, home):
     assert [count_hashings(file), count_hashings(file)] == [1, 0]
 
 
+def test_the_bound_takes_only_notes(file, home, monkeypatch):
+    monkeypatch.setattr(hashes, "HASH_BYTES_MAX", -1)
+    (home / "hashes").mkdir(0o700, parents=True)
+    (home / "hashes" / "SHA256SUMS").write_text("of the user")
+    count_hashings(file)
+    assert [path.name for path in (home / "hashes").iterdir()] == ["SHA256SUMS"]
+
+
 def test_without_a_place_for_notes_each_process_hashes_once(file, home):
     home.write_text("no folder")
     assert [count_hashings(file), count_hashings(file)] == [1, 1]
