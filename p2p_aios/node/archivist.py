@@ -14,6 +14,8 @@ from typing import Any, Final
 from p2p_aios.ledger.blobs import Keeper, KeptBlobs, cids_in
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import number_key
+from p2p_aios.node.chain.candidate import Candidate
+from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.config import StoreSection
 from p2p_aios.storage.blobs import BlobStore
@@ -63,13 +65,28 @@ class Archivist:
         """By table prefix: how many numbered records were read."""
         self._open: dict[bytes, set[bytes]] = defaultdict(set)
         """By table prefix: the keys of the records that must be read again."""
+        self._is_following = False
+        self._written: dict[bytes, deque[bytes]] = {}
+        """By prefix of a table that was read in full: the keys that blocks have written since."""
         self.missing_models: deque[tuple[Cid, int | None]] = deque(maxlen=FINISHED_MAX)
         """Results of finished work that the store lacked, each with the limit of its size."""
+
+    def follow(self, finality: Finality) -> None:
+        """Learn from the blocks which records change, so that `collect` reads the others only once.
+
+        Otherwise it reads every job that the chain has ever had, each time.
+        """
+        finality.listen(lambda final, _certificate: self._note_writes(final))
+        self._is_following = True
 
     def collect(self, height: Height) -> None:
         """Delete the blobs whose time is over."""
         with self._lock:
-            self._look(reads_all=True)
+            try:
+                self._look(reads_all=True)
+            except BaseException:
+                self._written.clear()  # Some keys may have been taken, but not recorded.
+                raise
         self._store.collect(height, self._chain.tip.timestamp_ms)
 
     def retention(self, cids: Sequence[Cid]) -> Retention:
@@ -93,6 +110,15 @@ class Archivist:
             blobs=tuple(store.retention(cid, time_of) for cid in cids),
         )
 
+    def _note_writes(self, final: Sequence[Candidate]) -> None:
+        """It runs in the event loop, so it must not wait for the lock."""
+        tables = self._written.copy()
+        prefixes = tuple(tables)
+        for candidate in final:
+            for key in candidate.execution.writes:
+                if key.startswith(prefixes):
+                    tables[key[:1]].append(key[1:])
+
     def _look(self, *, reads_all: bool) -> None:
         with self._chain.state() as state:
             chapters = self._chain.rulebook.rules(State(state)).chapters
@@ -106,6 +132,12 @@ class Archivist:
     def _keys(self, keeper: Keeper[Any], reads_all: bool) -> list[bytes]:
         """Those of the records that may be new."""
         prefix = keeper.table.prefix
+        if reads_all and keeper.latest is not None and self._is_following:
+            if (written := self._written.get(prefix)) is not None:
+                changed = [written.popleft() for _ in range(len(written))]
+                return changed + self._keys(keeper, reads_all=False)
+            # This comes before the snapshot, so that no block falls between the two.
+            self._written[prefix] = deque()
         with self._chain.snapshot() as snapshot:
             if keeper.latest is None:
                 keys = map(number_key, count(self._counts[prefix] + 1))

@@ -236,6 +236,7 @@ def _wire(parts: Parts, rpc: RpcHost, spreader: "Spreader", metrics: Metrics) ->
         dispatcher = parts.work
         listen(lambda final, _certificate: dispatcher.wake(final))
     listen(lambda final, _: rpc.tell_final(final[-1].block.header.height))
+    parts.blobs.archivist.follow(parts.finality)
     listen(spreader.on_final)
     listen(metrics.on_final)
 

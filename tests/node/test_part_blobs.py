@@ -2,8 +2,12 @@
 
 from dataclasses import replace
 
+import pytest
+
+from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.audits import AUDITS
+from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State
 from p2p_aios.node.archivist import Archivist
@@ -85,4 +89,33 @@ async def test_the_states_of_a_training_stay_also_if_it_was_ordered_again(backen
     await make_blocks(backend, 20)
     archivist.collect(LATE)
     assert not set(store)
+    store.close()
+
+
+@pytest.mark.parametrize("does_disk_fail", [False, True])
+async def test_a_part_between_two_collections_is_found_and_not_read_again(
+    backend, tmp_path, monkeypatch, does_disk_fail
+):
+    def fail(*_):
+        raise Unavailable("storage_failed", "the disk is full")
+
+    store = BlobStore(tmp_path, blob_bytes_max=9)
+    archivist = Archivist(backend.chain, store)
+    archivist.follow(backend.finality)
+    archivist.collect(LATE)
+    rows, _ = (store.put(blob, until=1) for blob in (b"rows", b"other"))
+    (id,) = await backend.act((ALICE, part_order()))
+    await backend.act((ALICE, CancelJob(id)))
+    if does_disk_fail:
+        with monkeypatch.context() as patch:
+            patch.setattr(store, "archive", fail)
+            with pytest.raises(Unavailable):
+                archivist.collect(LATE)
+    archivist.collect(LATE)
+    assert set(store) == {rows}
+
+    asked = []
+    monkeypatch.setattr(store, "archived_task", asked.append)
+    archivist.collect(LATE)
+    assert JOBS.prefix + id not in asked
     store.close()
