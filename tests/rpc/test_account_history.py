@@ -24,7 +24,7 @@ from p2p_aios.rpc.accounts.index import ATTEMPTS_MAX, NO_BLOCKS, Coverage, open_
 from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.sdk.client import Client
 from p2p_aios.solo.chain import Solo
-from p2p_aios.store.snapshot import BLOCKS, OUTCOMES, height_key
+from p2p_aios.store.snapshot import BLOCKS, HEIGHTS, OUTCOMES, height_key
 from p2p_aios.store.transaction import Writer
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import block_hash
@@ -240,6 +240,31 @@ async def test_it_tells_from_which_block_on_it_is_complete(tmp_path: Path) -> No
         forget_blocks(solo, 3)
         async with keeping_histories(solo, tmp_path / "index"):
             await await_histories(solo)
+            found = await solo.history(BOB.address, None, 10)
+        assert [entry.transaction for entry in found.entries] == [kept]
+        assert (found.first, found.last) == (4, 5)
+
+
+async def test_the_index_of_work_outlives_the_blocks_of_the_last_write(tmp_path: Path) -> None:
+    """A node may keep fewer blocks than the index of accounts holds in memory."""
+    folder = tmp_path / "index"
+    async with open_world() as solo:
+        await solo.act((ALICE, Transfer(BOB.address, Amount(AIOS))))
+        first = solo.chain.tip.hash
+        with open_index(folder) as index:
+            place = HistoryPlace(Height(1), 0)
+            index.extend([(BOB.address, place)], Coverage(Height(1), Height(1), first))
+        await make_blocks(solo, 3)
+        (kept,) = await solo.act((ALICE, Transfer(BOB.address, Amount(AIOS))))
+        async with keeping_histories(solo, folder) as histories:
+            await await_histories(solo)
+            while (await histories.work.totals(None)).blocks.last < 5:
+                pass
+        forget_blocks(solo, 3)
+        solo.chain.store._write(partial(Writer.delete_each, table=HEIGHTS, keys=[first]))
+        async with keeping_histories(solo, folder) as histories:
+            await await_histories(solo)
+            assert (await histories.work.totals(None)).blocks.first == 1
             found = await solo.history(BOB.address, None, 10)
         assert [entry.transaction for entry in found.entries] == [kept]
         assert (found.first, found.last) == (4, 5)

@@ -165,10 +165,13 @@ class AccountHistories:
         covered = index.coverage
         with self._snapshot() as snapshot:
             is_empty = covered.last < covered.first
-            is_ours = is_empty or snapshot.find_block(covered.last_hash) == covered.last
-        if not is_ours:
+            # Places in dropped blocks are never shown. To delete the folder for them would also
+            # cost the index of work its sums of these blocks.
+            is_dropped = covered.last < snapshot.first_outcome_height()
+            is_ours = snapshot.find_block(covered.last_hash) == covered.last
+        if not (is_empty or is_dropped or is_ours):
             index.close()
-            raise IndexUnusable("it belongs to another chain, or to blocks that are dropped")
+            raise IndexUnusable("it belongs to another chain")
         return index
 
     async def _close(self) -> None:
