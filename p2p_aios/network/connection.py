@@ -11,7 +11,8 @@
   connection sends pings, and is closed if nothing arrives for `SILENCE_S`.
 - **Memory.** If a peer sends more than it may, libp2p only logs this and keeps all data in memory.
   Here the memory is limited. libp2p also keeps an event for each stream that has ended while it was
-  read. Here these are removed.
+  read, and each stream whose opening was cancelled. After 256 of the latter, the connection opens
+  no more streams. Here both are removed.
 """
 
 import struct
@@ -20,7 +21,15 @@ from typing import Any, Final
 
 import trio
 from libp2p.protocol_muxer.exceptions import MultiselectClientError, MultiselectError
-from libp2p.stream_muxer.yamux.yamux import FLAG_SYN, TYPE_PING, YAMUX_HEADER_FORMAT, Yamux
+from libp2p.stream_muxer.exceptions import MuxedStreamError
+from libp2p.stream_muxer.yamux.yamux import (
+    FLAG_SYN,
+    TYPE_PING,
+    TYPE_WINDOW_UPDATE,
+    YAMUX_HEADER_FORMAT,
+    Yamux,
+    YamuxStream,
+)
 from libp2p.transport.exceptions import MuxerUpgradeFailure
 from libp2p.transport.upgrader import TransportUpgrader
 
@@ -50,6 +59,7 @@ class YamuxConnection(Yamux):
     """A yamux connection without the problems above."""
 
     _ping_id: int
+    next_stream_id: int
 
     def __init__(self, secured: Any, peer_id: Any, *, is_initiator: bool) -> None:
         self._heard = _HeardConnection(secured)
@@ -69,6 +79,25 @@ class YamuxConnection(Yamux):
                 await self.secured_conn.close()
             except Exception:  # noqa: BLE001 - the socket is gone either way
                 return
+
+    async def open_stream(self) -> Any:
+        """As in libp2p, but nothing stays if the caller is cancelled while others write."""
+        await self.stream_backlog_semaphore.acquire()
+        number = self.next_stream_id
+        self.next_stream_id += 2
+        stream = YamuxStream(number, self, True)
+        stream._owns_backlog_slot = True
+        self.streams[number] = stream
+        self.stream_buffers[number], self.stream_events[number] = bytearray(), trio.Event()
+        try:
+            if self.event_shutting_down.is_set():
+                raise MuxedStreamError("the connection is closing")
+            frame = struct.pack(YAMUX_HEADER_FORMAT, 0, TYPE_WINDOW_UPDATE, FLAG_SYN, number, 0)
+            await self._write_frame(frame)
+        except BaseException:
+            self._finalize_stream_locked(stream, fully_closed=True)
+            raise
+        return stream
 
     async def handle_incoming(self) -> None:
         self._reader = trio.lowlevel.current_task()

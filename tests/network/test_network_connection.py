@@ -104,3 +104,15 @@ async def test_nothing_stays_of_a_stream_that_ends_while_it_is_read(autojump_clo
             await trio.sleep(1)
         assert not stream.conn.event_shutting_down.is_set()
         assert not stream.conn.stream_events
+
+
+async def test_nothing_stays_of_a_stream_whose_opening_is_cancelled(mock_clock):  # noqa: ARG001
+    async with connected() as (stream, _):
+        connection = stream.conn
+        places = connection.stream_backlog_semaphore.value
+        async with connection._write_lock, trio.open_nursery() as nursery:
+            nursery.start_soon(connection.open_stream)
+            await wait_all_tasks_blocked()
+            nursery.cancel_scope.cancel()
+        assert list(connection.streams.values()) == [stream]
+        assert connection.stream_backlog_semaphore.value == places

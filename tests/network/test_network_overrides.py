@@ -37,7 +37,13 @@ def test_every_overridden_method_exists_in_stock_with_the_same_parameters():
     ours = {
         connection.YamuxConnection: (
             yamux_module.Yamux,
-            ("_write_frame", "_read_data_body", "_measure_rtt_loop", "handle_incoming"),
+            (
+                "_write_frame",
+                "_read_data_body",
+                "_measure_rtt_loop",
+                "handle_incoming",
+                "open_stream",
+            ),
         ),
         swarm.GuardedSwarm: (
             Swarm,
