@@ -58,6 +58,19 @@ Judge = Callable[[bytes, Any], Awaitable[ValidationResult]]
 """(peer that sent it to us, protobuf message) -> result. The message is signed and new."""
 
 
+class _PeerQueues(dict[Any, Any]):
+    """The outbound queue of each peer. A queue is closed when another one takes its place.
+
+    If a peer comes back quickly, libp2p may open two streams to it at once. The task of the first
+    would wait at its queue for ever, and keep the whole connection in memory.
+    """
+
+    def __setitem__(self, peer_id: Any, queue: Any) -> None:
+        if peer_id in self:
+            self[peer_id].close()
+        super().__setitem__(peer_id, queue)
+
+
 class GuardedPubsub(Pubsub):
     """Reads and checks all inbound messages, and penalizes peers for invalid ones."""
 
@@ -77,6 +90,7 @@ class GuardedPubsub(Pubsub):
             max_subscriptions_per_peer=len(topics),
             max_inbound_rpc_size=FRAME_BYTES_MAX,
         )
+        self.peer_queues = _PeerQueues()
         self._judge = judge
         self._blame, self._is_known = host.penalize, host.is_known
         self._readers: Counter[Any] = Counter()

@@ -69,6 +69,26 @@ async def test_replaying_old_messages_does_not_damage_new_ones(loopback, accept_
         assert nodes[1].host.is_connected(nodes[0].peer)
 
 
+async def test_two_streams_that_open_at_once_leave_no_task_behind(loopback, monkeypatch):
+    async with loopback.open_mesh(2) as nodes:
+        pubsub = nodes[0].gossip._pubsub
+        await loopback.until(lambda: bool(pubsub.peer_queues))
+        (peer_id,) = pubsub.peers
+        queues, send = [], pubsub.handle_sending_messages
+
+        async def note_queue(peer_id, stream, queue) -> None:
+            queues.append(queue)
+            await send(peer_id, stream, queue)
+
+        monkeypatch.setattr(pubsub, "handle_sending_messages", note_queue)
+        pubsub._handle_dead_peer(peer_id)
+        async with trio.open_nursery() as nursery:
+            for _ in range(2):
+                nursery.start_soon(pubsub._handle_new_peer, peer_id)
+        await loopback.until(lambda: len(queues) >= 2)
+        assert sum(not queue.closed for queue in queues) <= 1
+
+
 async def test_only_accepted_messages_travel_on(loopback, accept_all):
     """Three hosts in a row: the middle one decides what the last one hears."""
     verdicts = {
