@@ -23,6 +23,7 @@ from compute.cluster.environment import (
     RAY_SUBFOLDER,
     ROLE_LABEL,
     TEMPORARY_FOLDER,
+    claim_folder,
     is_lean_start,
     resource_of,
     set_environment,
@@ -186,6 +187,8 @@ class Raylet:
         ended = end_leftovers(self._config.folder)
         if ended:
             log.warning("ended %d processes of an earlier run", ended)
+        if not self._config.folder.exists():  # Somebody has emptied /tmp.
+            claim_folder(self._config.folder)
         drop_earlier_starts(self._config.folder)
         self._started.unlink(missing_ok=True)
         node_ip = self._config.node_ip

@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from p2p_aios.errors import AiosError
-from testnet.folder.layout import Layout, Plan
+from testnet.folder.layout import SITE_FILE, Layout, Plan
 
 LOOK_S: Final = 3600.0
 SAMPLE_LOG_BYTES_MAX: Final = 32 << 20
@@ -40,6 +40,16 @@ def drop_long_logs(layout: Layout, plan: Plan) -> None:
         return
     for worker in plan.workers:
         path = SiteLog(layout.worker(worker.name)).path
-        if path.exists() and path.stat().st_size > SAMPLE_LOG_BYTES_MAX:
+        is_long = path.exists() and path.stat().st_size > SAMPLE_LOG_BYTES_MAX
+        if is_long and _has_only_samples(layout, worker.name):
             path.unlink()
             log.info("%s begins a new audit log", worker.name)
+
+
+def _has_only_samples(layout: Layout, worker: str) -> bool:
+    """The user may have given it other data in its configuration."""
+    from compute.contributor.config import SiteData
+    from compute.contributor.config_file import read_site_config
+
+    data = read_site_config(layout.worker(worker) / SITE_FILE).data
+    return data == SiteData.of(layout.worker_table(worker))

@@ -67,6 +67,9 @@ def test_a_cache_loses_its_least_recently_used_files(tmp_path):
 
 def test_the_embeddings_of_an_unused_encoder_give_way(tmp_path, monkeypatch):
     monkeypatch.setattr(cache, "EMBEDDING_BYTES_MAX", 2 * len(BLOCK))
+    own = tmp_path / cache.FOLDER / "of-the-user.sqlite"
+    own.parent.mkdir()
+    own.write_bytes(BLOCK)
     for encoder in (b"old", b"new"):
         for file in tmp_path.glob("*/*.sqlite"):
             os.utime(file, (1, 1))
@@ -77,6 +80,7 @@ def test_the_embeddings_of_an_unused_encoder_give_way(tmp_path, monkeypatch):
         embeddings = cache.EmbeddingCache(tmp_path, encoder)
         assert embeddings.get(b"row") == value
         embeddings.close()
+    assert own.exists()
 
 
 def test_a_measurement_follows_no_link(tmp_path):

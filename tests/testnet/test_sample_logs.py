@@ -26,6 +26,11 @@ def test_a_long_log_begins_anew_unless_it_may_matter(tmp_path, monkeypatch):
     config.write_text(pruning.replace("keep_history_days = 1", ""))
     assert entries_after(plan) == 1
     config.write_text(pruning)
+    site = layout.worker("worker-0") / "site.json"
+    samples = site.read_text()
+    site.write_text(samples.replace("data.npz", "patients.csv"))
+    assert entries_after(plan) == 1
+    site.write_text(samples)
     assert entries_after(plan) == 0
     audit.record_blob(b"second")
     assert audit.run("PRAGMA integrity_check") == [("ok",)]

@@ -16,6 +16,7 @@ from p2p_aios.system.refusal import warn_if_home_is_read_only
 
 FOLDER: Final = "embeddings"
 """In $AIOS_HOME."""
+_OWN_FILES: Final = "[0-9a-f]" * 32 + ".sqlite"
 _CHECK_BYTES: Final = 8
 _WAIT_S: Final = 30
 
@@ -67,7 +68,7 @@ class EmbeddingCache:
     def close(self) -> None:
         if self._database is not None:
             self._database.close()
-            trim_cache(self._path.parent.glob("*.sqlite"), EMBEDDING_BYTES_MAX)
+            trim_cache(self._path.parent.glob(_OWN_FILES), EMBEDDING_BYTES_MAX)
         self._database = None
 
     def _give_up(self, fault: Exception) -> None:
