@@ -122,11 +122,14 @@ def describe_head(head: HeadConfig, seconds: float, event: str, host_option: str
     lines = [
         f"Ray head is up at {address} after {seconds:.1f} s, with {cores_text(head.cpus)}",
         describe_exposure(host),
-        f"to add a machine, copy {token} to it, and run there:",
-        f"  aios worker attach {address} --token-file {shlex.quote(token.name)}",
     ]
     if is_loopback(host):
-        lines += [f"  (no other machine can join at that address; {host_option} sets another)"]
+        lines += [f"no other machine can join at that address; {host_option} sets another"]
+    else:
+        lines += [
+            f"to add a machine, copy {token} to it, and run there:",
+            f"  aios worker attach {address} --token-file {shlex.quote(token.name)}",
+        ]
     lines += [
         "for `ray status`, and ray.init() in your own programs:",
         f"  export RAY_ADDRESS={address} RAY_AUTH_MODE=token "

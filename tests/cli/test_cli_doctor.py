@@ -92,7 +92,7 @@ def test_it_says_what_takes_the_disk_and_warns_before_it_is_full(
     told = survey()
     assert f"1.0 MB in {tmp_path}/own/arranged: a cache of at most 64.0 GB" in told
     assert "own/privacy: kept until you delete it" in told
-    assert "2.0 MB in .testnet/nodes/*/data/chain: at each node, blocks for 24 hours" in told
+    assert "2.0 MB in .testnet/nodes/*/data/chain: all nodes together; at each, blocks" in told
     assert (told.count("file system is memory"), "aios-other" in told) == (1, False)
     usage = shutil.disk_usage(tmp_path)._replace(free=10**8)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)

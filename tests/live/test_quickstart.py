@@ -40,7 +40,7 @@ def test_the_examples_of_the_readme_and_the_quickstart_run_as_typed(tmp_path, mo
     assert re.search(r"^process +running$", printed, re.M)
     assert len(set(re.findall(r'"result": ?{"id": ?"(\w{64})"', printed))) == 1, "one job is paid"
     assert "the warm-up has ended after" in (tmp_path / "worker.log").read_text()
-    assert "aios worker attach" in (tmp_path / "worker.log").read_text()
+    assert "no other machine can join" in (tmp_path / "worker.log").read_text()
 
 
 def test_a_reader_starts_a_network_sends_coins_and_trains_a_model(tmp_path: Path) -> None:

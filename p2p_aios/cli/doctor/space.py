@@ -106,7 +106,7 @@ def _list_testnet(layout: Layout) -> Iterator[Place]:
                 part = place.path.name, place.bound
                 sizes[part] = sizes.get(part, 0) + place.size_bytes
     for (name, bound), size in sizes.items():
-        yield Place(nodes / "*" / "data" / name, size, f"at each node, {bound}")
+        yield Place(nodes / "*" / "data" / name, size, f"all nodes together; at each, {bound}")
     yield _measure(layout.logs, f"for each process, {_describe_logs()}")
     yield _measure(layout.root / "workers", OF_WORKERS)
     yield from _list_home(layout.home)

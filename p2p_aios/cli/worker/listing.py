@@ -46,9 +46,10 @@ def list_all(
 ) -> None:
     """List all workers with their work, and the sites with their tables and columns.
 
-    What a worker has earned is less its fees. Below the table, each offer names the workers that
-    make it. Machines, cores and the names of models are each worker's own claim. --json has all
-    fields, also a worker's speed and its last delivery.
+    What a worker has earned is less its fees, and includes the rewards for the chain's own
+    standing work. Below the table, each offer names the workers that make it. Machines, cores and
+    the names of models are each worker's own claim. --json has all fields, also a worker's speed
+    and its last delivery.
 
     \b
     aios worker list
@@ -115,7 +116,8 @@ def _describe_offer(worker: WorkerView, is_private: bool) -> dict[str, str]:
         offer["batches"] = batches_text(worker)
         offer["lowest price"] = text_of(worker.price_min, Amount) if worker.price_min else "fees"
     if worker.machines:
-        offer["machines"] = f"{worker.machines}, with {worker.cores} cores"
+        cores = "1 core" if worker.cores == 1 else f"{worker.cores} cores"
+        offer["machines"] = f"{worker.machines}, with {cores}"
     if JobKind.TRAIN in worker.kinds:
         submitters = ", ".join(map(format_address, worker.submitters or ())) or "itself"
         offer["submitters"] = "anybody" if worker.submitters is None else submitters

@@ -20,4 +20,5 @@ def test_only_a_closed_start_is_called_local(host, closed, told, tmp_path, monke
     head = HeadConfig(f"{host}:6380", tmp_path / "token", tmp_path, tmp_path / "log")
     text = describe_head(head, 1, "cluster", "--node-ip").text
     assert told in text
+    assert ("aios worker attach" in text) == (host == "192.0.2.7")
     assert "only this host" not in text

@@ -76,9 +76,10 @@ function describeKind({ kind, training, batch }) {
   if (training) return `Training, ${training.passed} of ${plural(training.parts, "part")}`;
   if (!batch) return words(kind);
   const { totals, share } = batch;
+  const { rows } = share ?? totals; // Only those of paid parts count.
   const notes = [
     share && `${count(share.parts)} by this worker`,
-    isTraining(totals.engine) ? "a training" : plural((share ?? totals).rows, "row"),
+    isTraining(totals.engine) ? "a training" : rows > 0 && plural(rows, "row"),
     isConfidential(totals) && "confidential",
     !share && totals.copies > 0 && "with copies",
     share?.missed > 0 && `${plural(share.missed, "part")} missed`,
