@@ -1,16 +1,16 @@
 # One image for nodes, workers and clients. docs/operators/containers.md explains it.
-ARG BASE=debian:12-slim
+ARG BASE=python:3.14-slim
 
 FROM ${BASE} AS python
 # Debian drops a version when it mends the package, so none is pinned.
 # hadolint ignore=DL3008
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates curl python3 python3-venv tini \
+    && apt-get install -y --no-install-recommends ca-certificates curl tini \
     && rm -rf /var/lib/apt/lists/*
 
 FROM python AS build
 WORKDIR /source
-RUN python3 -m venv /opt/uv && /opt/uv/bin/pip install --no-cache-dir uv==0.14.0
+RUN python3 -m venv /opt/uv && /opt/uv/bin/pip install --no-cache-dir uv==0.14.1
 COPY . .
 RUN UV_PROJECT_ENVIRONMENT=/opt/aios /opt/uv/bin/uv sync --no-cache --no-editable --compile-bytecode
 

@@ -9,7 +9,7 @@ default:
 
 # Create .venv with everything to run and to test
 setup:
-    [ -d .venv ] || python3 -m venv .venv
+    [ -d .venv ] || python3.14 -m venv .venv
     {{ bin }}/pip install -q uv
     {{ bin }}/uv sync -q --compile-bytecode --extra test
 

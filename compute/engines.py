@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pkgutil import resolve_name
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import Skill
@@ -56,8 +56,6 @@ class FormatEntry:
     def runs(self, name: str, task: TaskEntry) -> bool:
         return task.skill in self.skills and (self.takes_other_tasks or name in self.own_tasks)
 
-
-_Entry = TypeVar("_Entry", TaskEntry, FormatEntry)
 
 _EMBED_HELP: Final = """Calculate a vector for each text of the column --text, or for each image.
 
@@ -215,7 +213,9 @@ def load_code(path: str) -> Any:
     return code
 
 
-def _list_entries(own: Mapping[str, _Entry], group: str, kind: type[_Entry]) -> dict[str, _Entry]:
+def _list_entries[Entry: (TaskEntry, FormatEntry)](
+    own: Mapping[str, Entry], group: str, kind: type[Entry]
+) -> dict[str, Entry]:
     entries = dict(own)
     for name in sorted({name for name, _ in _registered(group)} - own.keys()):
         try:
@@ -225,7 +225,7 @@ def _list_entries(own: Mapping[str, _Entry], group: str, kind: type[_Entry]) -> 
     return entries
 
 
-def _load_entry(group: str, name: str, kind: type[_Entry]) -> _Entry:
+def _load_entry[Entry: (TaskEntry, FormatEntry)](group: str, name: str, kind: type[Entry]) -> Entry:
     paths = sorted({path for own, path in _registered(group) if own == name})
     if not paths:
         what = "task" if group == TASK_GROUP else "model format"

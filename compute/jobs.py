@@ -6,7 +6,7 @@ import only modules that are needed for the calculation. Each change of them cha
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import numpy as np
 
@@ -31,8 +31,6 @@ from p2p_aios.types.compute import (
 )
 from p2p_aios.types.learning import Verdict, refusal_code
 from p2p_aios.types.model import check_model, count_classes
-
-_Arguments = TypeVar("_Arguments")
 
 
 class Job(Protocol):
@@ -117,7 +115,7 @@ def _standing(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> Jo
     return JobOutput(schema.encode(score), score.rows)
 
 
-def _decode(kind: type[_Arguments], encoded: bytes) -> _Arguments:
+def _decode[Arguments](kind: type[Arguments], encoded: bytes) -> Arguments:
     """Decode as a program does that knows only the first schema. Raises as `schema.decode`.
 
     The chain does not look into arguments, so nothing activates newer ones. A validator with an

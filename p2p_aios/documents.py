@@ -180,7 +180,7 @@ def parse_json(text: str, parse_float: Callable[[str], Any] = Decimal) -> Any:
         )
     except json.JSONDecodeError as error:
         why = f"it is not JSON: line {error.lineno}, column {error.colno}: {error.msg}"
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         why = "it is not JSON: a number is too long"
     except RecursionError:
         why = "it is not JSON: it is nested too deeply"
@@ -216,7 +216,7 @@ def parse_toml(text: str, parse_float: Callable[[str], Any] = float) -> dict[str
         return tomllib.loads(text, parse_float=parse_float)
     except tomllib.TOMLDecodeError as error:
         why = _toml_fault(str(error))
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         why = "it is not TOML: a number is too long"
     except RecursionError:
         why = "it is not TOML: it is nested too deeply"

@@ -8,9 +8,7 @@ decides by the kind of an error and by its traits, which are declared where it i
 from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import IntEnum
-from typing import Any, ClassVar, Self, TypeVar
-
-_T = TypeVar("_T")
+from typing import Any, ClassVar, Self
 
 
 class Trait(IntEnum):
@@ -149,7 +147,7 @@ def invariant(condition: bool, why: str) -> None:
         raise InvariantBroken(why)
 
 
-def require(value: _T | None, why: str) -> _T:
+def require[T](value: T | None, why: str) -> T:
     """The value, which cannot be None. Stops as `invariant` if it is."""
     if value is None:
         raise InvariantBroken(why)

@@ -326,11 +326,11 @@ def test_a_tool_is_installed_when_it_is_needed_if_only_at_the_second_try(project
     done = project.ci(
         "hub",
         "pump",
-        also="basename -a ${PATH%%:*} ${AIOS_SEAWEEDFS-}",
+        also="basename ${AIOS_SEAWEEDFS-none}",
         INSTALLING="[[ $(grep -c s3 $TMPDIR/installed) != 1 ]]",
     )
-    assert (done.returncode, done.stdout.split()) == (0, ["python", "python", "s3"])
-    assert project.noted("installed") == ["python", "s3", "s3"]
+    assert (done.returncode, done.stdout.split()) == (0, ["none", "s3"])
+    assert project.noted("installed") == ["s3", "s3"]
 
 
 def test_an_installation_that_fails_twice_fails_only_its_subject(project):
@@ -391,7 +391,9 @@ def test_a_test_that_hangs_beyond_the_bound_fails(tmp_path):
 
 def test_our_own_readme_has_both_lines() -> None:
     text = (ROOT / "README.md").read_text()
-    one_liners = [line for line in text.splitlines() if line.startswith("python3 -m venv .venv &&")]
+    one_liners = [
+        line for line in text.splitlines() if line.startswith("python3.14 -m venv .venv &&")
+    ]
     assert len(one_liners) == 2
     assert one_liners[0].endswith("aios testnet demo")
     command = one_liners[1].partition(" --extra test ")[2]

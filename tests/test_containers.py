@@ -17,6 +17,7 @@ def test_only_what_the_wheel_needs_enters_the_image():
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())
     project, wheel = settings["project"], settings["tool"]["hatch"]["build"]["targets"]["wheel"]
     needed = {"pyproject.toml", project["readme"], *project["license-files"], *wheel["packages"]}
+    needed |= {source["path"] for source in settings["tool"]["uv"]["sources"].values()}
     rules = (ROOT / ".dockerignore").read_text().splitlines()
     assert "*" in rules
     assert {rule[1:] for rule in rules if rule.startswith("!")} == needed

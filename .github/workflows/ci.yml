@@ -38,10 +38,10 @@ jobs:
       fail-fast: false
       matrix:
         subject: ${{ fromJSON(needs.subjects.outputs.names) }}
-    runs-on: ubuntu-24.04
+    runs-on: ubuntu-22.04  # the Python that it provides must run on Debian 12
     timeout-minutes: 30
     container:
-      image: node:20-bookworm  # Debian 12, with git, a compiler and npm
+      image: node:26-bookworm  # Debian 12, with git, a compiler and npm
       options: --init --privileged --shm-size 4g  # tests make network namespaces
     env:
       # Set this variable of the repository to a page that lists PyTorch's CPU builds.
@@ -52,6 +52,9 @@ jobs:
         with:
           fetch-depth: 0  # tests run the programs of earlier releases
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -27,7 +27,10 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: python3 -m venv .venv && .venv/bin/pip install -q uv && .venv/bin/uv sync
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - run: python3.14 -m venv .venv && .venv/bin/pip install -q uv && .venv/bin/uv sync
       - name: Simulate the worlds of this day
         run: |
           # Each day has 100,000 seeds of its own.

@@ -191,7 +191,7 @@ class _EnvelopeWalk:
     ) -> list[Json]:
         try:
             return write(own.output, str(given.get("id")))
-        except (TypeError, KeyError, UnicodeError):  # an agent can sign anything
+        except TypeError, KeyError, UnicodeError:  # an agent can sign anything
             self.differing.append("tool_calls")
             return []
 
@@ -217,7 +217,7 @@ class _EnvelopeWalk:
     def _logprob_columns(self, own: AnswerReceipt, place: str, given: Any) -> None:
         try:
             self._equal(completion_logprobs(own.output), place, given)
-        except (TypeError, KeyError):  # an agent can sign anything
+        except TypeError, KeyError:  # an agent can sign anything
             self.differing.append(place)
 
     def _ranking(self, top_n: Any, place: str, given: Any) -> None:

@@ -108,7 +108,7 @@ def _compact(value: Any) -> str:
         schema = parse_json(value, float) if isinstance(value, str) else value
         text = json.dumps(schema, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
         size = len(text.encode())
-    except (FileMalformed, ValueError, TypeError, RecursionError):
+    except FileMalformed, ValueError, TypeError, RecursionError:
         raise refusal from None
     if not isinstance(schema, dict) or size > SCHEMA_BYTES_MAX:
         raise refusal
@@ -209,7 +209,7 @@ class _SchemaNarrowing:
                 target = target[
                     int(step) if is_place else step.replace("~1", "/").replace("~0", "~")
                 ]
-            except (LookupError, TypeError):
+            except LookupError, TypeError:
                 raise unsupported(f"the `$ref` {quoted(reference)} points at nothing") from None
         return target
 

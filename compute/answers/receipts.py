@@ -190,7 +190,7 @@ def _receipt_of(item: Json) -> Any:
         is_text = isinstance(vector, str)
         packed = b64decode(vector) if is_text else struct.pack(f"<{len(vector)}f", *vector)
         numbers = list(struct.unpack(f"<{len(packed) // 4}f", packed))
-    except (struct.error, TypeError, ValueError, OverflowError):
+    except struct.error, TypeError, ValueError, OverflowError:
         raise _malformed("an `embedding` is neither numbers nor base64") from None
     return item["receipt"] | {"output": output | {"embedding": numbers}}
 

@@ -37,7 +37,7 @@ class FieldSelection:
         try:
             if self._fits(self._schema, selected):
                 return selected
-        except (TypeError, AttributeError, LookupError, RecursionError):
+        except TypeError, AttributeError, LookupError, RecursionError:
             raise malformed("the schema is malformed or too deep", self._param) from None
         hint = (
             "; the agent abstains, so allow null as `decision`" if output.get("abstained") else ""

@@ -73,7 +73,7 @@ def canonical(value: Any) -> bytes:
         except rfc8785.IntegerDomainError:
             # It writes 1e17 as an integer, which it then refuses.
             return rfc8785.dumps(json.loads(json.dumps(value), parse_int=float))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise malformed("it has a number that is too large, or a text that is not UTF-8") from None
 
 

@@ -64,7 +64,7 @@ def mend_line(line: bytes) -> tuple[bytes, list[str]]:
     try:
         text = line.decode().strip()
         spans = [*_list_values(text)]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return line, []
     keys = []
     for key, value, start, end in reversed(spans):

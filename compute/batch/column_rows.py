@@ -60,7 +60,8 @@ class ColumnRows(PackedSequence[bytes]):
         return len(self.table)
 
     def __iter__(self) -> Iterator[bytes]:
-        return iter(self._objects.to_pylist())
+        rows: list[bytes] = self._objects.to_pylist()
+        return iter(rows)
 
     def __reduce__(self) -> tuple[Any, ...]:
         columns = [*map(copy_cells, self.table.columns)]
@@ -163,7 +164,7 @@ def _read_columns(columns: Sequence[PartColumn], count: int) -> Sequence[bytes]:
         if len(columns) > PACKED_COLUMNS_MAX:
             return _write_objects(columns, count)
         return ColumnRows(pa.table({it.name.decode(): _split_cells(it.cells) for it in columns}))
-    except (UnicodeError, pa.ArrowInvalid):
+    except UnicodeError, pa.ArrowInvalid:
         raise _malformed("a text is not UTF-8") from None
 
 
@@ -252,7 +253,7 @@ def _as_table(rows: Sequence[bytes]) -> pa.Table:
         table = pa.table({name: pa.array(cells, pa.string()) for name, cells in columns.items()})
         if ColumnRows.of(table) == rows:
             return table
-    except (LookupError, TypeError, ValueError):
+    except LookupError, TypeError, ValueError:
         pass
     raise _malformed("its rows are not texts under the same names")
 

@@ -7,7 +7,7 @@ from contextlib import closing
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from compute.answers.skills import Json, canonical, malformed, parse_object
 from compute.batch.progress import tell_share
@@ -22,10 +22,9 @@ from p2p_aios.tables.unpacking import PlainFile
 LINES_AT_ONCE: Final = 64
 """Between two reports of progress."""
 _NO_REQUESTS: Final = "requests must be JSON Lines with `body` or `messages`"
-T = TypeVar("T")
 
 
-def read_requests(
+def read_requests[T](
     path: Path, read: Callable[[Json], T], options: TableOptions, notes: list[str]
 ) -> Iterator[tuple[T | Invalid, str | None]]:
     """Give each line that is not empty to `read`. Yields its value or fault, and `custom_id`."""

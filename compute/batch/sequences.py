@@ -3,7 +3,7 @@
 from abc import abstractmethod
 from collections.abc import Iterable, Sequence
 from itertools import chain
-from typing import Generic, Self, TypeVar, overload
+from typing import Self, TypeVar, overload
 
 _Item = TypeVar("_Item")
 
@@ -44,7 +44,7 @@ class PackedSequence(Sequence[_Item]):
         return hash(tuple(self))
 
 
-def join_pieces(pieces: Iterable[Sequence[_Item]]) -> Sequence[_Item]:
+def join_pieces[Item](pieces: Iterable[Sequence[Item]]) -> Sequence[Item]:
     """Join sequences. The whole is packed if all of them are."""
     first, *others = [piece for piece in pieces if piece] or [[]]
     if not others:
@@ -56,14 +56,14 @@ def join_pieces(pieces: Iterable[Sequence[_Item]]) -> Sequence[_Item]:
     return [*chain(first, *others)]
 
 
-class PieceReader(Generic[_Item]):
+class PieceReader[Item]:
     """Reads items in other portions than those in which they come."""
 
-    def __init__(self, pieces: Iterable[Sequence[_Item]]) -> None:
+    def __init__(self, pieces: Iterable[Sequence[Item]]) -> None:
         self._pieces = iter(pieces)
-        self._rest: Sequence[_Item] = ()
+        self._rest: Sequence[Item] = ()
 
-    def take(self, count: int) -> Sequence[_Item]:
+    def take(self, count: int) -> Sequence[Item]:
         """Give the next items. They are fewer only at the end."""
         taken = []
         while count > len(self._rest) and (piece := next(self._pieces, None)) is not None:

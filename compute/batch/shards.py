@@ -337,5 +337,5 @@ def _read_arrow(path: Path, options: TableOptions, purpose: TablePurpose) -> Ite
         except pa.ArrowNotImplementedError:
             why = "it has a type that Arrow lacks, such as Int128 of Polars: save it as Parquet"
             raise faults.malformed(path, why) from None
-        except (pa.ArrowException, OSError, UnicodeError):
+        except pa.ArrowException, OSError, UnicodeError:
             raise faults.malformed(path, "it is no Arrow file, or it is damaged") from None

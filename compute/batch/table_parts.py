@@ -227,7 +227,7 @@ def _is_object(line: bytes) -> bool:
         next(spell_records(line))
         if b"\\ud" in line.lower():  # Half a surrogate pair is JSON, but no text.
             json.dumps(json.loads(line), ensure_ascii=False).encode()
-    except (TableFault, UnicodeError):
+    except TableFault, UnicodeError:
         return False
     return not line.startswith(BOM_UTF8)
 

@@ -78,7 +78,7 @@ class Cluster:
         """Whether the cluster still counts the node that this driver joined through."""
         try:
             nodes = await asyncio.wait_for(asyncio.to_thread(ray.nodes), NODES_SECONDS_MAX)
-        except (TimeoutError, ray.exceptions.RayError, RuntimeError):
+        except TimeoutError, ray.exceptions.RayError, RuntimeError:
             return False
         self._judges.follow(nodes)
         self._blobs.drop_idle()

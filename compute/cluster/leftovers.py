@@ -27,7 +27,7 @@ def end_leftovers(folder: Path) -> int:
         for pid in marked:
             try:
                 os.kill(pid, signal.SIGKILL)
-            except (ProcessLookupError, PermissionError):
+            except ProcessLookupError, PermissionError:
                 continue
         time.sleep(_PAUSE_S)
     return len(found)

@@ -146,7 +146,7 @@ def _end_descendants(child: "subprocess.Popen[bytes]") -> None:
 def _kill(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return
 
 

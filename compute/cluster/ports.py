@@ -62,7 +62,7 @@ def can_listen(host: str, port: int = 0) -> bool:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((host, port))
-        except (OSError, TypeError):  # the second for a name that cannot be encoded
+        except OSError, TypeError:  # the second for a name that cannot be encoded
             return False
         return True
 

@@ -2,7 +2,7 @@
 
     python -m compute.cluster.ray_start OPTIONS...
 
-Ray 2.60 has no options for this:
+Ray has no options for this:
 
 - A raylet ends if its two agents have not told their ports after 15 s. Here it knows them at once.
 - The dashboard and its agents run only if the head asks for a dashboard. Ray would else run them

@@ -350,7 +350,7 @@ class Agent:
             )
 
 
-def without_terms(asked: T) -> T:
+def without_terms[T](asked: T) -> T:
     """What makes a request this work, whatever the transaction that pays for it."""
     request: Any = asked
     terms = Terms(request.terms.chain_id, 0, Amount(0), Height(0))

@@ -78,7 +78,7 @@ async def _serve_call(handlers: Handlers[AgentHandler], stream: trio.SocketStrea
         await stream.send_all(encode_frame(schema.encode_as(AgentReply, header)))
         for blob in blobs:
             await stream.send_all(encode_frame(blob))
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         log.debug("the caller closed the connection")
 
 

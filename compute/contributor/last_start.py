@@ -36,5 +36,5 @@ def note_start(
 def read_start(folder: Path) -> WorkerStart | None:
     try:
         return WorkerStart(**json.loads((folder / START_FILE).read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None

@@ -36,7 +36,7 @@ def read_cluster(folder: Path) -> tuple[str, Path | None] | None:
     try:
         named = json.loads((folder / CLUSTER_FILE).read_bytes())
         return named["address"], Path(named["token_file"]) if named["token_file"] else None
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return None
 
 
@@ -45,7 +45,7 @@ def _read_outage(folder: Path) -> Unavailable | None:
     try:
         named = json.loads((folder / CLUSTER_FILE).read_bytes())
         return Unavailable(named["code"], named["message"])
-    except (OSError, ValueError, LookupError, TypeError):
+    except OSError, ValueError, LookupError, TypeError:
         return None
 
 

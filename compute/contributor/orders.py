@@ -14,7 +14,7 @@ from collections import OrderedDict
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Generic, Protocol
+from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
 import trio
@@ -42,7 +42,7 @@ from p2p_aios.ledger.learning.records import (
     round_key,
 )
 from p2p_aios.ledger.registry.records import CHAIN
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.node.work.worker_duties import MaskDuty, find_mask_steps
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
@@ -178,7 +178,7 @@ class ChainSource:
 
 
 @dataclass(frozen=True, slots=True)
-class ProvenRecord(Generic[Record]):
+class ProvenRecord[Record]:
     """What the latest final state has at a key."""
 
     record: Record | None
@@ -211,7 +211,7 @@ class ProvenOrders:
         """Read through this client from now on. It must check proofs."""
         self._client = client
 
-    async def prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
+    async def prove[Record](self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
         """A record with its proof, through the client of `use`. Raises as `Client.record`."""
         client = require(self._client, "a client is in use")
 
@@ -375,7 +375,7 @@ class ProvenOrders:
         if self._client is not None:
             await self._client.aclose()
 
-    async def read_once(self, table: Table[Record], key: bytes) -> Record | None:
+    async def read_once[Record](self, table: Table[Record], key: bytes) -> Record | None:
         """A proven record, where only what never changes is needed: what somebody has ordered."""
         place = (table.prefix, key)
         if place not in self._read:
@@ -396,7 +396,7 @@ class ProvenOrders:
             self._client = self._client or await _open(self._source)
             return self._client
 
-    async def _record(
+    async def _record[Record](
         self, table: Table[Record], key: bytes, proof: StateProof | None = None
     ) -> Record | None:
         async with self._turn:

@@ -48,7 +48,7 @@ def default_answers(agent: Agent) -> Handlers[AgentHandler]:
     async def answer(handler: AgentHandler, asked: Any, blobs: Sequence[bytes]) -> Answered[Any]:
         try:
             return await handler(asked, blobs)
-        except (Unavailable, Corrupt):
+        except Unavailable, Corrupt:
             raise
         except Exception as fault:  # boundary: it is raised again
             agent.log.record(read_failure(asked, fault), len(str(fault).encode()))

@@ -94,7 +94,7 @@ class RoundWork:
             if not _is_masked(asked):
                 release = partial(self._outbox.release, committed)
                 committed = await trio.to_thread.run_sync(agent.once, _work_of(asked), release)
-        except (Unavailable, Corrupt):
+        except Unavailable, Corrupt:
             raise
         except Exception as fault:  # boundary: the code of a model may raise anything
             if not may_decline:

@@ -7,7 +7,7 @@ transactions are fetched without proofs: each is believed only for its own signa
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from p2p_aios.crypto.keys import address_of, format_address, is_signed
 from p2p_aios.errors import Invalid, Unavailable
@@ -28,11 +28,9 @@ ENTRIES_MAX: Final = 8
 """Of the history of each member."""
 BLOCKS_AT_ONCE: Final = 16
 
-Ordered = TypeVar("Ordered", bound=Action, covariant=True)
-
 
 @dataclass(frozen=True, slots=True)
-class SignedOrder(Generic[Ordered]):
+class SignedOrder[Ordered: Action]:
     """A task, study or job as its submitter has signed it.
 
     What an owner is shown, what a rule decides on, and what is calculated must all follow from
@@ -53,7 +51,7 @@ class SignedOrder(Generic[Ordered]):
             raise unsigned_order()
 
 
-async def fetch_order(
+async def fetch_order[Ordered: Action](
     client: Client, chain: Hash, id: Hash, kind: type[Ordered]
 ) -> SignedOrder[Ordered]:
     """Get the order that has this id. Raises Invalid(`order_unsigned`), and as the RPC `tx.get`."""

@@ -91,7 +91,7 @@ class TrainingTable:
         with self.budget.deferring() as costs:
             try:
                 result = work()
-            except (Unavailable, Corrupt):
+            except Unavailable, Corrupt:
                 raise
             except Exception as fault:  # boundary: the code of a model may raise anything
                 if not costs or refusal_for(fault) != NEUTRAL:

@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import numba
 from numba.core.caching import FunctionCache
@@ -29,14 +29,11 @@ POLL_S: Final = 0.1
 _RUNTIME_PREFIX: Final = b"NRT_"
 """Of the functions of Numba's runtime, which manages the memory of arrays."""
 
-_F = TypeVar("_F", bound=Callable[..., Any])
-_Part = TypeVar("_Part")
-_T = TypeVar("_T")
 
 _threads_max: int = getattr(numba.config, "NUMBA_NUM_THREADS", os.cpu_count() or 1)
 
 
-def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
+def compiled[F: Callable[..., Any]](function: F, sources: bytes = b"", **options: bool) -> F:
     """Operations keep their order, so IEEE 754 fixes +, -, ×, / and √. options: those of Numba.
 
     The stored code is renewed if the function's own file changes, or `sources`: a hash of the
@@ -48,7 +45,7 @@ def compiled(function: _F, sources: bytes = b"", **options: bool) -> _F:
         dispatcher.compile = partial(_compile, dispatcher)
     except RuntimeError:  # There is no folder to keep the code in.
         dispatcher.compile = partial(_compile_unkept, dispatcher)
-    return cast(_F, dispatcher)
+    return cast(F, dispatcher)
 
 
 def find_code_folder(function: Callable[..., Any]) -> Path | None:
@@ -75,7 +72,7 @@ def count_threads(work: int) -> int:
     return max(1, min(_threads_max, work // THREAD_WORK_MIN))
 
 
-def on_cores(function: Callable[[_Part], _T], parts: Sequence[_Part], work: int) -> list[_T]:
+def on_cores[Part, T](function: Callable[[Part], T], parts: Sequence[Part], work: int) -> list[T]:
     """As `map`. Numba's own pools would spin while they wait, or not survive a fork."""
     if (threads := min(len(parts), count_threads(work))) <= 1:
         return list(map(function, parts))

@@ -37,7 +37,9 @@ class GraphNodes(Protocol):
         """Add an ONNX node, and return the name of its output. Inputs are names or constants."""
 
 
-def split_layers(spec: ModelSpec, flat: npt.NDArray[Scalar]) -> list[Layer[Scalar]]:
+def split_layers[Scalar: np.generic](
+    spec: ModelSpec, flat: npt.NDArray[Scalar]
+) -> list[Layer[Scalar]]:
     """Split `flat`, of shape (…, count_parameters(spec)), into (W, b) pairs. They are views."""
     layers: list[Layer[Scalar]] = []
     start = 0

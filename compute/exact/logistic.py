@@ -4,14 +4,10 @@
 evaluation are those of all other models.
 """
 
-from typing import TypeVar
-
 import numpy as np
 import numpy.typing as npt
 
-Scalar = TypeVar("Scalar", np.float32, np.int32)
 
-
-def class_logits(f: npt.NDArray[Scalar]) -> npt.NDArray[Scalar]:
+def class_logits[Scalar: (np.float32, np.int32)](f: npt.NDArray[Scalar]) -> npt.NDArray[Scalar]:
     """The logits of both classes; f: (…, rows, 1), result: (…, rows, 2)."""
     return np.concatenate([np.zeros_like(f), f], axis=-1)

@@ -61,7 +61,7 @@ def _multiply_whole(a: Int32s, b: Int32s) -> Int64s | None:
     left = a.astype(np.float64)
     if a is b:
         products: Float64s = left @ left.T
-        is_exact = products.diagonal().max() < _EXACT_MAX
+        is_exact = bool(products.diagonal().max() < _EXACT_MAX)
     else:
         right = b.astype(np.float64)
         products = left @ right.T

@@ -56,7 +56,7 @@ def _as_array(cells: Any) -> pa.Array:
             # The bands of `pandas.cut`, as a CSV file would have them.
             cells = cells.cat.rename_categories(str)
         return pa.array(cells, from_pandas=True)
-    except (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError):
+    except pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError:
         # A column of Python objects may mix types, such as 3 and "?". As text they mean the same.
         nulls = ("None", "nan", "NaT", "<NA>")
         texts = [None if not isinstance(c, str) and str(c) in nulls else str(c) for c in cells]

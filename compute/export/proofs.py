@@ -8,7 +8,6 @@ from collections import Counter
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from compute.export.descriptions import describe_published, describe_stated
 from compute.export.manifest import (
@@ -43,8 +42,6 @@ from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.model_records import ModelRecord, StatedResults
 from p2p_aios.units import Cid, Height, PublicKey
-
-Record = TypeVar("Record")
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,7 +203,7 @@ def _weights_of(proven: ProvenModel) -> tuple[RoundWeights, RoundWeights]:
     return next(w for w in settled if (w.cid, w.score) == (task.best, task.best_score)), settled[-1]
 
 
-def _present(record: Record | None) -> Record:
+def _present[Record](record: Record | None) -> Record:
     if record is None:
         raise Invalid("proof_off_topic", "the proofs say that there is no such task or model")
     return record

@@ -226,7 +226,7 @@ def as_text(column: pa.ChunkedArray) -> pa.ChunkedArray:
         if pa.types.is_floating(column.type):
             column = pc.if_else(pc.is_nan(column), None, column)
         return column.cast(pa.large_string()).fill_null("")
-    except (pa.ArrowNotImplementedError, pa.ArrowInvalid):
+    except pa.ArrowNotImplementedError, pa.ArrowInvalid:
         raise CellUnfit(0, "this is no number, date or text") from None
 
 
@@ -241,6 +241,6 @@ def _parse_moment(text: str) -> int | None:
     try:
         moment = datetime(year, month, day, hour, minute, second)
         moment += zone if match[10] == "-" else -zone
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return (moment - _EPOCH) // timedelta(seconds=1)

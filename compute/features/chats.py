@@ -154,7 +154,7 @@ def _list_in(cell: Any) -> list[Any] | None:
     """A file without lists, such as CSV, has them as JSON."""
     try:
         value = json.loads(cell.strip(_BLANKS)) if isinstance(cell, str) else cell
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, list) else None
 

@@ -1,7 +1,6 @@
 """An earlier version of a features document, for a chain whose validators read no later one."""
 
 from dataclasses import replace
-from typing import TypeVar
 
 from compute.features.document import (
     FIRST_VERSION,
@@ -16,8 +15,6 @@ from compute.features.document import (
 from compute.features.encoding import stamp_features
 from compute.features.notation import ScaledColumn
 from p2p_aios.tables.names import listed, quoted
-
-AnyColumn = TypeVar("AnyColumn", Feature, FeatureLabel)
 
 
 def fall_back(
@@ -50,7 +47,7 @@ def _as_first(document: FeaturesDocument, losses: list[str]) -> FeaturesDocument
     return replace(document, label=label, features=features, decision=decision)
 
 
-def _plain(column: AnyColumn, losses: list[str]) -> AnyColumn:
+def _plain[AnyColumn: (Feature, FeatureLabel)](column: AnyColumn, losses: list[str]) -> AnyColumn:
     if isinstance(column, ScaledColumn) and column.notation and not column.notation.is_required:
         losses.append(
             f"agents and contributors with a budget lack the notation of {quoted(column.name)}"

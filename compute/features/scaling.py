@@ -5,9 +5,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Context, Decimal
-from typing import Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s, Int64s
 from compute.features.cells import CellUnfit, value_key
@@ -28,7 +29,6 @@ COMPACT_DATES_MIN: Final = 5
 POINT_CURRENCIES: Final = ("$", "USD", "GBP", "INR", "¥")
 _MARKS: Final = {Habit.POINT: ".", Habit.COMMA: ","}
 _DAY_FIRST: Final = {Habit.DAY_FIRST: True, Habit.MONTH_FIRST: False, Habit.CLEAR_DATE: None}
-Chosen = TypeVar("Chosen", AmountNotation, DateNotation)
 
 
 def fit_amounts(column: ColumnSummary) -> tuple[Float64s, AmountNotation | None]:
@@ -61,6 +61,7 @@ def scaling_of(numbers: Float64s, rows: Int64s) -> tuple[str, str]:
     if not (is_finite := np.isfinite(numbers)).any():
         return "0", "1"
     finite = np.clip(numbers[is_finite], -1e30, 1e30)
+    weights: NDArray[Any]
     if rows.max() == 1:  # A plain sort is several times as fast.
         values, weights = np.unique(finite, return_counts=True)
     else:
@@ -113,7 +114,9 @@ def _has_form(kind: CellNotation, text: str) -> bool:
         return True
 
 
-def _choose(column: ColumnSummary, ways: Sequence[Chosen], options: str) -> tuple[Float64s, Chosen]:
+def _choose[Chosen: (AmountNotation, DateNotation)](
+    column: ColumnSummary, ways: Sequence[Chosen], options: str
+) -> tuple[Float64s, Chosen]:
     """ways: two that exclude each other, and the one to take if both fit."""
     ways = [replace(way, is_required=True) for way in ways]
     fitting, faults = [], []

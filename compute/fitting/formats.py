@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 from compute.exact.quantize import ONE
 from p2p_aios.codec import cbor, schema
@@ -28,7 +28,6 @@ LOSS_MAX: Final = 1 << 16
 """A larger loss of a step is noted as this one."""
 CHECKPOINT_BYTES_MAX: Final = STATE_BYTES_MAX - (1 << 16)
 _VALUES_MAX: Final = (1 << 17) - 1
-_T = TypeVar("_T")
 StepCount = Annotated[int, Range(0, STEPS_MAX)]
 RowCount = Annotated[int, Range(0, 2**32)]
 FixedLoss = Annotated[int, Range(0, 2**63 - 1)]
@@ -186,7 +185,7 @@ def read_state(blob: bytes) -> FitState:
     return decode_bulky(FitState, blob)
 
 
-def decode_bulky(kind: type[_T], blob: bytes) -> _T:
+def decode_bulky[T](kind: type[T], blob: bytes) -> T:
     """Decode a large blob of few values. Millions of empty arrays would need gigabytes.
 
     Raises Invalid as `schema.decode`.

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from hashlib import sha256
 from pkgutil import resolve_name
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 from compute.exact.quantize import Int32s, Int64s
 from compute.features.document import FeaturesDocument
@@ -14,7 +14,6 @@ from compute.fitting.options import FitOptions
 if TYPE_CHECKING:
     from compute.pretrained.api import Pretrained
 
-_T = TypeVar("_T")
 _LEARNERS: Final = {
     LearnerKind.TREES: "compute.fitting.tabular.trees:LEARNER",
     LearnerKind.LINEAR: "compute.fitting.tabular.linear:LEARNER",
@@ -99,7 +98,7 @@ def learner_of(kind: LearnerKind) -> Learner:
     return cast(Learner, resolve_name(_LEARNERS[kind]))
 
 
-def draw_setting(seed: int, draw: int, name: str, values: Sequence[_T]) -> _T:
+def draw_setting[T](seed: int, draw: int, name: str, values: Sequence[T]) -> T:
     """Choose a value for a random search (Bergstra and Bengio 2012), alike on every machine."""
     digest = sha256(f"search {seed} {draw} {name}".encode()).digest()
     return values[int.from_bytes(digest) % len(values)]

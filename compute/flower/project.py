@@ -87,7 +87,7 @@ def read_project(folder: Path) -> AppProject:
         why = f"it has no {PROJECT_FILE}"
     except _UNREADABLE as fault:
         why = str(fault)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         why = f"{PROJECT_FILE} names no serverapp and clientapp in [tool.flwr.app.components]"
     else:
         files[Path(PROJECT_FILE)] = text

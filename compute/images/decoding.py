@@ -96,7 +96,7 @@ def read_image(
         with warnings.catch_warnings():
             warnings.filterwarnings("ignore", module=r"PIL\.")  # about odd metadata
             pixels = (_decode_by_pillow if is_first else _decode)(form, data, side, shown)
-    except (Image.DecompressionBombError, MemoryError):
+    except Image.DecompressionBombError, MemoryError:
         raise too_many_pixels() from None
     except _FAULTS as fault:
         if not is_first and _is_rare_kind(form, data, fault):
@@ -117,7 +117,7 @@ def read_image_file(path: Path, version: ReaderVersion | None = None) -> bytes:
             return file.read(size)
     except FileMissing:
         raise Invalid("image_damaged", "there is no such file") from None
-    except (FileUnreadable, OSError):
+    except FileUnreadable, OSError:
         raise Invalid("image_damaged", "this is no file that can be read") from None
 
 

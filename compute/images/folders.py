@@ -59,7 +59,7 @@ def is_image_file(path: Path, version: ReaderVersion | None = None) -> bool:
             return False
         with open_regular(path) as file:
             form = format_of(file.read(SIGNATURE_BYTES))
-    except (FileMissing, FileUnreadable, OSError):
+    except FileMissing, FileUnreadable, OSError:
         return False
     return form is not None and not (form == "TIFF" and path.suffix)
 

@@ -186,7 +186,7 @@ def d_cross_entropy(logits: Float32s, y: Labels) -> Float32s:
     logits: (…, rows, classes); y: (…, rows).
     """
     shifted = np.exp(logits - logits.max(axis=-1, keepdims=True))
-    gradient: Float32s = shifted / shifted.sum(axis=-1, keepdims=True)
+    gradient: Float32s = np.divide(shifted, shifted.sum(axis=-1, keepdims=True))
     by_row = gradient.reshape(-1, gradient.shape[-1])
     by_row[np.arange(len(by_row)), y.ravel()] -= 1
     gradient /= np.float32(y.shape[-1])

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -38,7 +38,6 @@ VALUES_MAX: Final = 128
 NOTES_MAX: Final = 20
 Z_MIN: Final = 3.0
 """So many standard errors from 0, a correlation has a sign."""
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +102,9 @@ def compare_sites(features: FeaturesDocument, tables: Sequence[LoadedTable]) -> 
     return notes
 
 
-def _find_odd(sites: Mapping[str, T], differ: Callable[[T, T], bool]) -> Iterator[tuple[str, str]]:
+def _find_odd[T](
+    sites: Mapping[str, T], differ: Callable[[T, T], bool]
+) -> Iterator[tuple[str, str]]:
     """The site that differs from most others, with one of them, until the rest agree."""
     unlike = {a: [b for b in sites if a != b and differ(sites[a], sites[b])] for a in sites}
     while any(unlike.values()):

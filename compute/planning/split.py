@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -43,7 +43,6 @@ HELD_ROWS_MAX: Final = 10_000
 """They measure an accuracy to within a point. More would only be published, and not learned."""
 PERSONS_MIN: Final = 6
 """A split by persons needs one for each of five folds, and one for the test."""
-AnyTable = TypeVar("AnyTable", pa.Table, LoadedTable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +58,7 @@ class JoinedTable(LoadedTable):
         return part.where(row, column)
 
 
-def hold_back(
+def hold_back[AnyTable: (pa.Table, LoadedTable)](
     table: AnyTable,
     label: str,
     share: float = TEST_SHARE,
@@ -95,7 +94,7 @@ def hold_back(
     return keep_rows(table, ~is_held), keep_rows(table, is_held)
 
 
-def hold_back_persons(
+def hold_back_persons[AnyTable: (pa.Table, LoadedTable)](
     tables: Sequence[AnyTable], label: str, person: str, share: float = TEST_SHARE
 ) -> list[tuple[AnyTable, AnyTable]]:
     """As `hold_back` for each table. A person is on the same side in all of them.
@@ -220,7 +219,9 @@ def locating(table: pa.Table | LoadedTable, name: str = "") -> Iterator[pa.Table
         raise
 
 
-def _hold_back_users(table: AnyTable, users: Int64s, share: float) -> tuple[AnyTable, AnyTable]:
+def _hold_back_users[AnyTable: (pa.Table, LoadedTable)](
+    table: AnyTable, users: Int64s, share: float
+) -> tuple[AnyTable, AnyTable]:
     sizes = np.bincount(users[users >= 0])
     candidates = np.flatnonzero(sizes > 1)
     if len(candidates) < 4:
@@ -251,7 +252,9 @@ def _strata_of(table: pa.Table | LoadedTable, label: str) -> Float64s:
     return np.array([ranks.get(key, np.nan) for key in keys], np.float64)[distinct.indices]
 
 
-def keep_rows(table: AnyTable, is_kept: npt.NDArray[np.bool_]) -> AnyTable:
+def keep_rows[AnyTable: (pa.Table, LoadedTable)](
+    table: AnyTable, is_kept: npt.NDArray[np.bool_]
+) -> AnyTable:
     if isinstance(table, LoadedTable):
         return replace(table, table=table.table.filter(is_kept), lines=table.lines[is_kept])
     return table.filter(is_kept)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import MISSING, dataclass, fields, replace
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, get_type_hints
 
 from compute.planning.masking import read_masking
 from compute.planning.mitigation import parse_mitigation
@@ -50,7 +50,6 @@ _SOURCES: Final = (
 _OF_PARENT: Final = ("model", "features", "parent")
 """What `start_from` takes from the earlier model."""
 _RATES: Final = ("learning_rate", "momentum", "weight_decay")
-Record = TypeVar("Record")
 ParentModel = tuple[ModelRecord, "FeaturesDocument | None"]
 ParentFinder = Callable[[str], ParentModel]
 """Looks up the value of `start_from`."""
@@ -275,7 +274,7 @@ def _incomplete(fault: str) -> Invalid:
     return Invalid("task_malformed", f"{fault}; `aios learn example` shows a complete task")
 
 
-def _convert(kind: type[Record], value: Any, place: str = "") -> Record:
+def _convert[Record](kind: type[Record], value: Any, place: str = "") -> Record:
     try:
         return schema.from_json(kind, value)
     except Invalid as fault:

@@ -117,7 +117,7 @@ def read_length(tokenizer: Settings, context: int, max_seq_length: Any = None) -
     try:
         if (tokens := int(min(given, context))) >= 2:
             return tokens
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         pass
     raise malformed("max_seq_length and model_max_length must be numbers above 1")
 

@@ -420,7 +420,7 @@ def _check_proxy() -> None:
         huggingface_hub.get_session()
     except ImportError:
         raise _unavailable("a SOCKS proxy is set, which needs the package socksio") from None
-    except (ValueError, httpx2.InvalidURL):
+    except ValueError, httpx2.InvalidURL:
         raise _unavailable(
             "ALL_PROXY, HTTPS_PROXY and HTTP_PROXY take addresses that begin with http://, "
             "https://, socks5:// or socks5h://; check them, and NO_PROXY"

@@ -69,7 +69,7 @@ def render_here(rendering: Rendering) -> str:
                 text = environment.render_str(source, strftime_now=today, **values)
         except minijinja.TemplateError as fault:
             raise _malformed(f"fails: {fault.kind}") from None
-        except (TypeError, LookupError, ValueError):  # of a call that it has made
+        except TypeError, LookupError, ValueError:  # of a call that it has made
             raise _malformed("fails") from None
         if len(text) > RENDERED_CHARS_MAX:
             raise _malformed(f"writes over {RENDERED_CHARS_MAX} characters")

@@ -92,7 +92,7 @@ def _read_header(path: Path) -> tuple[int, dict[str, Any]]:
                 header = json.loads(file.read(int.from_bytes(file.read(8), "little")))
                 names = checked.keys()
                 return file.tell(), {name: {**header[name]} for name in names}
-        except (safetensors.SafetensorError, ValueError, TypeError, RecursionError):
+        except safetensors.SafetensorError, ValueError, TypeError, RecursionError:
             raise malformed(f"{path.name} is no safetensors file, or is not complete") from None
 
 

@@ -181,7 +181,7 @@ def _understanding(path: Path) -> Iterator[None]:
     """Starting again from zero would allow the whole budget a second time."""
     try:
         yield
-    except (FileUnreadable, FileMalformed, ValueError, OverflowError, KeyError, TypeError, Invalid):
+    except FileUnreadable, FileMalformed, ValueError, OverflowError, KeyError, TypeError, Invalid:
         raise Corrupt(
             "privacy_budget_corrupt", f"{path} is damaged; the used budget is unknown"
         ) from None

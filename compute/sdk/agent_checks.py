@@ -45,7 +45,7 @@ async def _compare_entry(
             model = (
                 await client.read(get_agent, GetAgent(agent.record.number), claim.height)
             ).model
-        except (Invalid, Unavailable):
+        except Invalid, Unavailable:
             name, channel = spec.channel, await client.read(get_channel, GetChannel(spec.channel))
             why = f"this node and checkpoint cannot prove what dao/{name} had at that height"
             if claim.model in channel.promoted:

@@ -162,7 +162,7 @@ async def audit_model(
         signer, order = key if isinstance(key, KeyPair) else key(), OrderAudit(model, standard)
         try:
             await client.send_and_wait(signer, order, fee=fee, timeout_s=timeout_s)
-        except (Invalid, Unavailable):
+        except Invalid, Unavailable:
             if await find_verdict(client, model, standard) == verdict:  # else another was quicker
                 raise
         else:

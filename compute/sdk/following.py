@@ -69,7 +69,7 @@ async def _watch(
     events: AsyncIterator[Any],
     on_wait: Callable[[TaskView], None],
     on_sites: Callable[[TaskSites], None],
-) -> AsyncGenerator[RoundView, None]:
+) -> AsyncGenerator[RoundView]:
     first, announced, quiet_round = 0, None, None
     while True:
         task = await client.task(id)

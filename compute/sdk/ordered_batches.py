@@ -52,7 +52,7 @@ async def find_batch(client: Client, id: Hash) -> OrderedBatch | None:
     """Read the latest batch with this id, or the batch of this part."""
     try:
         course: BatchCourse = await client.request("batch.get", BatchCourse, id=id.hex())
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         part = None
         with suppress(Invalid):
             part = read_part(await client.job(id))

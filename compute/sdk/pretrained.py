@@ -105,7 +105,7 @@ class ChatAnswer:
             sampling = TokenSampling(**fields["sampling"] | {"logit_bias": biases})
             thinking = fields.get("thinking") and Thinking(**fields["thinking"])
             return cls(**fields | tokens | {"sampling": sampling, "thinking": thinking})
-        except (FileMalformed, TypeError, KeyError, ValueError, AttributeError):
+        except FileMalformed, TypeError, KeyError, ValueError, AttributeError:
             raise Invalid(
                 "chat_malformed", "this is no answer of `aios model chat --json`"
             ) from None

@@ -115,7 +115,7 @@ class VoucherPurse:
     def _answered(self) -> int:
         try:
             return int(self.path.read_text())
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return self.collected
 
     def _note(self, total: int) -> None:

@@ -27,7 +27,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from compute.features.document import ColumnType
 from compute.studies.regression.terms import ModelTerms
@@ -50,7 +50,6 @@ LARGE_VECTOR_BYTES_MAX: Final = LARGE_MESSAGE_BYTES_MAX - TAG_BYTES
 COUNT_BITS: Final = 40
 
 T = TypeVar("T")
-Settings = TypeVar("Settings")
 
 
 class SumQuestion(Protocol):
@@ -168,7 +167,7 @@ class Repeatability(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Algorithm(Generic[Settings]):
+class Algorithm[Settings]:
     """One version of a kind. Sites, commands and the harness ask it, and never its name."""
 
     kind: StudyKind
@@ -259,7 +258,7 @@ def ask(question: SumQuestion) -> Asking[list[int]]:
     return (yield question)
 
 
-def relay(inner: Generator[Any, Any, T], answer: Callable[[Any], Asking[Any]]) -> Asking[T]:
+def relay[T](inner: Generator[Any, Any, T], answer: Callable[[Any], Asking[Any]]) -> Asking[T]:
     """Answer each question of `inner` by steps of another form."""
     total = None
     while True:

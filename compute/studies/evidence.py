@@ -3,7 +3,6 @@ record."""
 
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from compute.export.record_proofs import CertifiedState, ModelProofs, check_records, prove_records
 from compute.studies.protocol import agreed_rules, are_joins_signed
@@ -35,8 +34,6 @@ from p2p_aios.types.studies import (
     result_digest,
 )
 from p2p_aios.units import Hash, Height
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +144,7 @@ def _check_roster(spec: SubmitStudy, step: StudyStep, number: int) -> None:
         raise Invalid("study_unproven", f"fewer than {least} sites have answered step {number}")
 
 
-def _present(record: T | None) -> T:
+def _present[T](record: T | None) -> T:
     if record is None:
         raise Invalid("study_unproven", "the proofs have no such study")
     return record

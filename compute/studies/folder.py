@@ -212,7 +212,7 @@ def read_study_manifest(folder: Path) -> StudyManifest:
         version = document.get("version") if isinstance(document, dict) else None
         if not isinstance(version, int) or version <= VERSION:
             return schema.from_json(StudyManifest, document)
-    except (FileMalformed, Invalid):
+    except FileMalformed, Invalid:
         raise study_damaged(path, "it is not the manifest of a study") from None
     raise Invalid("study_folder_too_new", f"a later AIOS has written {folder}; update this program")
 

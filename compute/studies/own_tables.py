@@ -7,11 +7,10 @@ a check may name values and files. It raises Invalid, or tells a note.
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol
+from typing import Any, Protocol
 
 import pyarrow as pa
 
-from compute.studies.algorithm import Settings
 from compute.studies.rows import SiteRows
 from p2p_aios.progress import ProgressListener
 
@@ -31,7 +30,7 @@ class OwnTable(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class OwnStudy(Generic[Settings]):
+class OwnStudy[Settings]:
     settings: Settings
     options: Mapping[str, Any]
     attachment: bytes

@@ -82,7 +82,7 @@ def decipher(key: bytes, data: bytes) -> bytes:
     """Raises Invalid(`study_unreadable`)."""
     try:
         return _cipher(key).decrypt(data, None)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         why = "this key does not open a message of the study"
         raise Invalid("study_unreadable", why, Trait.MALFORMED) from None
 

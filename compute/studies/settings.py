@@ -1,12 +1,9 @@
 """Settings, cohorts and rules as the JSON that the chain carries."""
 
 import json
-from typing import TypeVar
 
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
-
-T = TypeVar("T")
 
 
 def write_settings(settings: object) -> str:
@@ -16,11 +13,11 @@ def write_settings(settings: object) -> str:
     return text
 
 
-def read_settings(kind: type[T], text: str) -> T:
+def read_settings[T](kind: type[T], text: str) -> T:
     """Raises Invalid(`study_malformed`)."""
     try:
         return schema.from_json(kind, json.loads(text))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Invalid("study_malformed", "the settings of the study are not JSON") from None
     except Invalid as fault:
         raise Invalid("study_malformed", f"the settings of the study: {fault.message}") from None

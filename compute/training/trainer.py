@@ -48,7 +48,7 @@ class WorkRunner(Protocol):
         """The result of `work`, which can be pickled. Raises what it raises."""
 
 
-def run_here(work: Callable[[], T], /) -> T:
+def run_here[T](work: Callable[[], T], /) -> T:
     return work()
 
 
@@ -220,6 +220,6 @@ class Trainer:
         return self._data
 
 
-def _run_allowed(consent: Consent, documents: tuple[bytes, ...], work: Callable[[], T]) -> T:
+def _run_allowed[T](consent: Consent, documents: tuple[bytes, ...], work: Callable[[], T]) -> T:
     with allowing(consent.modules, documents, consent.device, consent.bases):
         return work()

@@ -398,7 +398,7 @@ class _OutputCheck:
         try:
             blob = trio.from_thread.run(self._node.get_blob, part.output, PART_BYTES_MAX)
             return part.codec.decode_results(blob)
-        except (Invalid, Unavailable):
+        except Invalid, Unavailable:
             return ()
 
     def _compare(self, expected: Iterator[Any], found: Iterator[Any]) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, fields, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Any, cast
 
 from compute.export import manifest as files
 from compute.export.api import (
@@ -60,7 +60,6 @@ from p2p_aios.units import Cid, Hash
 if TYPE_CHECKING:
     from compute.verify.training import ProveTrainings
 
-T = TypeVar("T")
 ProveAgain = Callable[[ModelSource], ModelProofs]
 """`prove_model_again`, with a client that checks its answers by the user's checkpoint."""
 
@@ -209,7 +208,7 @@ def _compare_rule(manifest: ModelManifest, best: TrainedModel, findings: FolderF
     try:
         if manifest.embedding and manifest.embedding != inherited_rule(best, manifest.embedding):
             findings.differences.append(f"{field} is not the rule of the base")
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         findings.unchecked.append(f"{field}: the base is not here")
 
 
@@ -331,7 +330,7 @@ def _compare_records(proven: ProvenModel, source: ModelSource, prove_again: Prov
     return "the chain has other records; if the task was still running, export it again"
 
 
-def _finish(work: Coroutine[Any, Any, T]) -> T:
+def _finish[T](work: Coroutine[Any, Any, T]) -> T:
     """Run work that never waits. It needs no event loop, so the caller may be in one."""
     try:
         work.send(None)
@@ -384,7 +383,7 @@ class _SavedRounds:
         path = self._folder / format_cid(cid)
         try:
             blob = read_file(path, BLOB_BYTES_MAX)
-        except (FileMissing, FileUnreadable, FileMalformed):
+        except FileMissing, FileUnreadable, FileMalformed:
             raise damaged(path, "it is missing or cannot be read") from None
         if not matches(cid, blob):
             raise damaged(path, "its content does not have this CID")

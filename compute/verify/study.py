@@ -177,7 +177,7 @@ def read_study_key(path: Path) -> bytes:
             return key
     except FileMissing:
         raise Invalid("study_key_malformed", absence(path)) from None
-    except (FileUnreadable, FileMalformed, ValueError):
+    except FileUnreadable, FileMalformed, ValueError:
         pass
     raise Invalid(
         "study_key_malformed",

@@ -107,7 +107,7 @@ def _compare_model(folder: Path, saved: SavedFit, findings: FolderFindings) -> N
     rule = manifest.embedding
     try:
         rule = inherited_rule(saved.model, rule)
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         findings.unchecked.append(f"'embedding' in {files.MANIFEST_FILE}: the base is not here")
     expected = describe_fit(saved, rule)
     with findings.checking("weights, scores, features and recipe, against the last state"):

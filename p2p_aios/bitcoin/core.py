@@ -142,7 +142,7 @@ class Core:
             inputs = [spent for transaction in told["tx"][1:] for spent in transaction["vin"]]
             if all("prevout" in spent for spent in inputs):
                 return [bytes.fromhex(spent["prevout"]["scriptPubKey"]["hex"]) for spent in inputs]
-        except (LookupError, TypeError, ValueError):
+        except LookupError, TypeError, ValueError:
             raise strange_answer("the call `getblock`") from None
         # Without undo data, Bitcoin Core leaves them out and reports no error.
         raise Invalid(
@@ -168,7 +168,7 @@ def is_dumping(url: str, cookie: Path) -> bool:
     try:
         running = call(core.http, core.url, cookie, "getrpcinfo")["active_commands"]
         return any(command["method"] == "dumptxoutset" for command in running)
-    except (Invalid, Unavailable, LookupError, TypeError):
+    except Invalid, Unavailable, LookupError, TypeError:
         return True
 
 
@@ -212,7 +212,7 @@ def call(http: httpx.Client, url: str, cookie: Path, method: str, *params: Any) 
         raise refusal(f"the call `{method}`", response)
     try:
         return parse_json(response.text)["result"]
-    except (FileMalformed, LookupError, TypeError):
+    except FileMalformed, LookupError, TypeError:
         raise strange_answer(f"the call `{method}`") from None
 
 
@@ -249,7 +249,7 @@ def _rpc_error(response: httpx.Response) -> dict[str, Any]:
         return {}
     try:
         return dict(parse_json(response.text)["error"])
-    except (FileMalformed, LookupError, TypeError, ValueError):
+    except FileMalformed, LookupError, TypeError, ValueError:
         return {}
 
 

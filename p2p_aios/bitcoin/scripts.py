@@ -76,9 +76,9 @@ def skip_compressed(data: Data, at: Ints) -> Ints:
     """Position behind each compressed script, or `FAR` if it is impossible."""
     form = data.octets[at]
     if not (is_long := form > 0x7F).any():
-        after: Ints = at + 1 + _COMPRESSED_BYTES[form]
-        return after
-    after = at + 1 + _COMPRESSED_BYTES[np.where(is_long, 0, form)]
+        ends: Ints = at + 1 + _COMPRESSED_BYTES[form]
+        return ends
+    after: Ints = at + 1 + _COMPRESSED_BYTES[np.where(is_long, 0, form)]
     longer = at[is_long]
     end = longer + 2 + _long_form(data, longer) - _SPECIAL_FORMS
     after[is_long] = np.where(end - longer > SCRIPT_BYTES_MAX + 2, FAR, end)

@@ -239,7 +239,7 @@ def _run(given: list[str], is_json: bool) -> int:
         if clash := find_clash():
             return _report("name_clash", clash, REFUSED, is_json, {})
         raise
-    except (typer.Abort, KeyboardInterrupt):
+    except typer.Abort, KeyboardInterrupt:
         return INTERRUPTED
     except BaseExceptionGroup as group:
         return _report_group(group, is_json)

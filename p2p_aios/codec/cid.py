@@ -115,7 +115,7 @@ def parse_cid(text: str) -> Cid:
             raise ValueError("no lower-case base32 multibase prefix")
         body = text[1:].upper()
         value = base64.b32decode(body + "=" * (-len(body) % 8))
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         raise Invalid(
             "cid_malformed", f"{text[:80]!r} is not a CID (b… in base32, or Qm…)"
         ) from None

@@ -138,7 +138,7 @@ def bytes_from_hex(value: Any) -> bytes:
         if octets.hex() != value:  # upper case, or spaces between the digits
             raise ValueError
         return octets
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise Invalid("schema_mismatch", "expected hexadecimal digits in lower case") from None
 
 

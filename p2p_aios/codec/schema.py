@@ -19,7 +19,7 @@ import types
 import typing
 from dataclasses import fields, is_dataclass
 from functools import cache
-from typing import Annotated, Any, Final, NamedTuple, NewType, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Final, NamedTuple, NewType, Union, get_args, get_origin
 
 from p2p_aios import aliases
 from p2p_aios.codec import cbor
@@ -39,8 +39,6 @@ from p2p_aios.codec.limits import Range, Size, Variants, Widened
 from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary, is_family
 from p2p_aios.codec.versions import FIRST_SCHEMA, field_reader, record_fields, version_of
 from p2p_aios.errors import Invalid
-
-T = TypeVar("T")
 
 NAME_SHOWN_MAX: Final = 64
 """Characters of an unknown field name that an error message repeats."""
@@ -63,7 +61,7 @@ def encode(value: Any) -> bytes:
     return cbor.encode(converter(type(value)).to_plain(value))
 
 
-def decode(
+def decode[T](
     kind: type[T],
     data: bytes,
     bytes_max: int = cbor.MESSAGE_BYTES_MAX,
@@ -110,7 +108,7 @@ def to_json(value: Any, annotation: Any = None, version: int | None = None) -> A
     return converter(annotation or type(value), version=version).to_json(value)
 
 
-def from_json(kind: type[T], value: Any, vocabulary: Vocabulary | None = None) -> T:
+def from_json[T](kind: type[T], value: Any, vocabulary: Vocabulary | None = None) -> T:
     """Inverse of `to_json`. Raises Invalid(`schema_mismatch`), which names the field."""
     convert = converter(kind, vocabulary)
     result: T = convert.from_plain(convert.from_json(value))

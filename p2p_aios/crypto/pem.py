@@ -50,5 +50,5 @@ def write_pem(inside: bytes, label: str) -> str:
 def _decode(body: str) -> bytes | None:
     try:
         return base64.b64decode(body, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None

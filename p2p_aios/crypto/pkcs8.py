@@ -264,5 +264,5 @@ def _derivation_of(envelope: bytes) -> tuple[bool, int] | None:
             return False, 0
         _, counted = der.remove_octet_string(der.remove_sequence(salted)[0])
         return True, der.remove_integer(counted)[0]
-    except (ValueError, IndexError, der.UnexpectedDER):
+    except ValueError, IndexError, der.UnexpectedDER:
         return None

@@ -179,7 +179,7 @@ def _buy(call: PythonCall, training: FileTraining, folder: Path, out: Path) -> T
     (folder / ORDERED).touch()
     try:
         summary = call.ask(lambda node: training.run(node, call.access.key, terms, _listen(call)))
-    except (AiosError, KeyboardInterrupt):
+    except AiosError, KeyboardInterrupt:
         advise_going_on(call, out)
         raise
     call.tell(f"The model is trained for {in_aios(summary.paid + summary.fees):f} AIOS in all.")

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, fields, is_dataclass
-from typing import Any, Generic
+from typing import Any
 
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.units import Address, Cid
 
 SeatKey = tuple[bytes, bytes]
@@ -41,7 +41,7 @@ class KeptBlobs:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Keeper(Generic[Record]):
+class Keeper[Record]:
     """Finds the blobs that the records of one table need (`node.archivist`)."""
 
     table: Table[Record]

@@ -15,7 +15,7 @@ docs/developers/extending.md says how to add or change a chapter. All functions 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 
 from p2p_aios.codec.versions import FIRST_SCHEMA
 from p2p_aios.errors import Invalid
@@ -78,7 +78,7 @@ def _weighs_nothing(_: Any) -> int:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Rule(Generic[A]):
+class Rule[A: Action]:
     """What the chain does with one kind of action."""
 
     action: type[A]
@@ -126,7 +126,7 @@ class Rule(Generic[A]):
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Guard(Generic[A]):
+class Guard[A: Action]:
     """A condition that a chapter sets for the action of another chapter."""
 
     action: type[A]
@@ -147,22 +147,22 @@ class Guard(Generic[A]):
         return replace(rule, check=check, apply=apply)
 
 
-def on_state(check: Callable[[State, Address, A], object]) -> RuleCheck[A]:
+def on_state[A: Action](check: Callable[[State, Address, A], object]) -> RuleCheck[A]:
     """A check that needs only the state, as a rule takes it."""
     return lambda here, sender, action: check(here.state, sender, action)
 
 
-def on_chain(check: Callable[[State, Hash, Address, A], object]) -> RuleCheck[A]:
+def on_chain[A: Action](check: Callable[[State, Hash, Address, A], object]) -> RuleCheck[A]:
     """As `on_state`, for a check that also needs the chain id."""
     return lambda here, sender, action: check(here.state, here.chain_id, sender, action)
 
 
-def in_next_block(check: Callable[[State, Address, A, int], object]) -> RuleCheck[A]:
+def in_next_block[A: Action](check: Callable[[State, Address, A, int], object]) -> RuleCheck[A]:
     """As `on_state`, for a check that also needs the height of the action's block."""
     return lambda here, sender, action: check(here.state, sender, action, here.next_height)
 
 
-def free_if(check: RuleCheck[A]) -> Callable[[Situation, Address, A], bool]:
+def free_if[A: Action](check: RuleCheck[A]) -> Callable[[Situation, Address, A], bool]:
     """`Rule.is_free` for an action that the chain needs whenever it passes `check`.
 
     The check must let each sender pass only once for each thing that the chain asks for.

@@ -6,13 +6,11 @@ The seed must be a mix that became known after the list of candidates was fixed.
 from bisect import bisect_right, insort
 from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
-from typing import Final, TypeVar
+from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import invariant
 from p2p_aios.units import Hash
-
-T = TypeVar("T")
 
 _WORD: Final = 2**256
 """Larger than any bound. The largest ones are sums of the contribution trie (128 bits)."""
@@ -28,7 +26,7 @@ def draw_number(seed: Hash, bound: int) -> int:
     return _below(_words(seed), bound)
 
 
-def draw_distinct(seed: Hash, population: Sequence[T], count: int) -> tuple[T, ...]:
+def draw_distinct[T](seed: Hash, population: Sequence[T], count: int) -> tuple[T, ...]:
     """`count` different elements in random order: the first steps of a Fisher-Yates shuffle."""
     pool, words = list(population), _words(seed)
     count = min(count, len(pool))
@@ -38,7 +36,7 @@ def draw_distinct(seed: Hash, population: Sequence[T], count: int) -> tuple[T, .
     return tuple(pool[:count])
 
 
-def draw_weighted(
+def draw_weighted[T](
     seed: Hash, population: Sequence[T], weights: Sequence[int], count: int
 ) -> tuple[T, ...]:
     """`count` different elements, one after the other, each with a chance in proportion to its
@@ -64,7 +62,7 @@ def draw_weighted(
     return tuple(chosen)
 
 
-def draw_along(
+def draw_along[T](
     seed: Hash, total: int, count: int, find: Callable[[int], tuple[T, int, int]]
 ) -> tuple[T, ...]:
     """As `draw_weighted`, for elements that lie side by side on a line, each as wide as its weight.

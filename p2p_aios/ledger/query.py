@@ -15,7 +15,7 @@ function on records with proofs, so it gets the same answer as the node.
 
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.lazy_dataclass import dataclass
@@ -23,14 +23,12 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.params import Params
 from p2p_aios.units import Height
 
-P = TypeVar("P")
 V = TypeVar("V")
-Key = TypeVar("Key", bound=bytes)
 Key_co = TypeVar("Key_co", bound=bytes, covariant=True)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Query(Generic[P, V]):
+class Query[P, V]:
     """Reads something from the state after one block. `query` makes it."""
 
     name: str
@@ -68,7 +66,7 @@ class Query(Generic[P, V]):
         raise Invalid(fault.code, fault.message, Trait.ABSENT, *fault.traits)
 
 
-def query(
+def query[P](
     name: str,
     parameters: type[P],
     view: Any,
@@ -103,7 +101,7 @@ class Paged(Protocol[Key_co]):
         """Largest number of entries in the answer."""
 
 
-def page(ascending: Sequence[Key], asked: Paged[Key]) -> Sequence[Key]:
+def page[Key: bytes](ascending: Sequence[Key], asked: Paged[Key]) -> Sequence[Key]:
     """The keys of one page."""
     first = 0 if asked.after is None else bisect_right(ascending, asked.after)
     return ascending[first : first + asked.limit]

@@ -5,7 +5,7 @@ The prefix of a removed table is never used again.
 
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Annotated, Any, Final, Generic, TypeVar
+from typing import Annotated, Any, Final
 
 from p2p_aios.codec import cbor
 from p2p_aios.codec.limits import Range
@@ -14,14 +14,13 @@ from p2p_aios.errors import Corrupt, Invalid, invariant
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.trie.roots import is_weighed
 
-Record = TypeVar("Record")
 RECORD_BYTES_MAX: Final = 256 * 1024
 """Largest size of an encoded record. The limits of the fields keep all records well below it."""
 Count = Annotated[int, Range(0, 2**64 - 1)]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Table(Generic[Record]):
+class Table[Record]:
     """The key prefix and the encoding of one kind of record."""
 
     prefix: bytes
@@ -45,7 +44,7 @@ def number_key(number: int) -> bytes:
     return number.to_bytes(8, "big")
 
 
-def table(
+def table[Record](
     prefix: bytes,
     kind: type[Record],
     *,

@@ -22,7 +22,7 @@ from collections import Counter, deque
 from collections.abc import Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from p2p_aios.mempool.backlog import COUNT_MIN, Backlog, is_ordinary
 
@@ -36,8 +36,6 @@ ORIGIN_WASTE_MAX: Final = COUNT_MIN
 """Recent useless transactions of one origin through one peer, from which on it must wait."""
 PEER_WASTE_MAX: Final = 3 * COUNT_MIN
 """The same for all origins of a peer. One origin alone stays below it, even with a full message."""
-
-M = TypeVar("M")
 
 
 class Source(NamedTuple):
@@ -70,14 +68,14 @@ class Tally:
 
 
 @dataclass(slots=True)
-class _Queue(Generic[M]):
+class _Queue[M]:
     """The deferred messages of one source, each with its size, the oldest first."""
 
     messages: deque[tuple[M, int]] = field(default_factory=deque)
     size_bytes: int = 0
 
 
-class Intake(Generic[M]):
+class Intake[M]:
     """The limit for gossip, and the messages that wait for it. It does not look into them."""
 
     def __init__(self, backlog: Backlog, urgent_tags: Container[int]) -> None:

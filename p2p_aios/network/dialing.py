@@ -38,7 +38,7 @@ async def resolve(address: PeerAddress) -> list[str]:
     try:
         with trio.fail_after(RESOLVE_S_MAX):
             hosts = await _look_up(place.host, _FAMILIES[place.kind])
-    except (OSError, UnicodeError, trio.TooSlowError):
+    except OSError, UnicodeError, trio.TooSlowError:
         raise _failed(address, f"the name {place.host} cannot be resolved") from None
     allowed = [host for host in hosts if scope_of(host) >= address.scope][:HOSTS_MAX]
     if not allowed:

@@ -251,7 +251,7 @@ class Host:
         try:
             # Do this in another task: the caller may belong to the connection that is closed.
             self._swarm.manager.run_task(self.disconnect, peer)
-        except (RuntimeError, LifecycleError):
+        except RuntimeError, LifecycleError:
             return  # the host is closing, and every connection with it
 
     def is_banned(self, peer: bytes) -> bool:

@@ -8,18 +8,16 @@ in a task that is not cancelled. It is told to end, and has a limited time to do
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
 
 CLOSE_S_MAX: Final = 3.0
 """Time limit for a service to end."""
 
-T = TypeVar("T")
-
 
 @asynccontextmanager
-async def open_shielded(
+async def open_shielded[T](
     open_inside: Callable[[], AbstractAsyncContextManager[T]],
 ) -> AsyncIterator[T]:
     """Run a context manager in a task that is not cancelled. It ends when this context ends.

@@ -4,12 +4,8 @@ Trio's locks and channels let other tasks run even if they need not wait. The ea
 not. So a loop that uses them must let others run in another way, for example by using a socket.
 """
 
-from typing import TypeVar
-
 import trio
 from trio.lowlevel import ParkingLot, checkpoint_if_cancelled
-
-T = TypeVar("T")
 
 
 class EagerLock:
@@ -32,7 +28,7 @@ class EagerLock:
             self._is_held = False
 
 
-async def send_eagerly(channel: trio.MemorySendChannel[T], value: T) -> None:
+async def send_eagerly[T](channel: trio.MemorySendChannel[T], value: T) -> None:
     """As `channel.send`, but this waits, and can be cancelled, only if the channel is full."""
     try:
         channel.send_nowait(value)

@@ -61,7 +61,7 @@ import typing
 from dataclasses import MISSING, dataclass, field, fields, replace
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Annotated, Any, Final, NewType, TypeVar
+from typing import Annotated, Any, Final, NewType
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.url import check_token, format_url, parse_url
@@ -88,7 +88,6 @@ DAYS_MAX: Final = 36_500
 
 Days = NewType("Days", float)
 """In the file, a positive number or "forever", which is read as infinity."""
-S = TypeVar("S")
 
 
 @dataclass(frozen=True, slots=True)
@@ -415,7 +414,7 @@ def _check_api_keys(keys: tuple[ApiKeySection, ...], token: str) -> None:
         parse_amount(entry.limit)
 
 
-def _section(kind: type[S], table: Any, folder: Path, place: str) -> S:
+def _section[S](kind: type[S], table: Any, folder: Path, place: str) -> S:
     if not isinstance(table, dict):
         raise Invalid("config_malformed", f"{place.rstrip('.')} must be a table")
     hints = typing.get_type_hints(kind, include_extras=True)

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields, replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import format_duration
@@ -47,7 +47,6 @@ from p2p_aios.units import Amount, Millis, format_amount
 CLOCK_AHEAD_MS_MAX: Final = 60_000
 """How far in the future an entry may be dated. The first block is later than every entry."""
 _CHAPTERS: Final = {MembershipParameters: MEMBERSHIP.name, GovernanceParameters: GOVERNANCE}
-Terms = TypeVar("Terms", MembershipParameters, GovernanceParameters)
 
 
 def make_charter(network: str, preset: str, balance: Amount, *, is_closed: bool) -> Charter:
@@ -56,7 +55,9 @@ def make_charter(network: str, preset: str, balance: Amount, *, is_closed: bool)
     return Charter(network, balance, WORKING_BALANCE, DORMANT_SAT, chapters, params_of(preset))
 
 
-def with_terms(charter: Charter, terms: Terms) -> Charter:
+def with_terms[Terms: (MembershipParameters, GovernanceParameters)](
+    charter: Charter, terms: Terms
+) -> Charter:
     """With these parameters of a chapter."""
     encoded = b"" if terms == type(terms)() else schema.encode(terms)
     chapters = tuple(
@@ -68,7 +69,9 @@ def with_terms(charter: Charter, terms: Terms) -> Charter:
     return replace(charter, chapters=chapters)
 
 
-def terms_of(charter: Charter, kind: type[Terms]) -> Terms:
+def terms_of[Terms: (MembershipParameters, GovernanceParameters)](
+    charter: Charter, kind: type[Terms]
+) -> Terms:
     given = {edition.chapter: edition.parameters for edition in charter.chapters}
     return schema.decode(kind, encoded) if (encoded := given.get(_CHAPTERS[kind])) else kind()
 
@@ -243,7 +246,7 @@ def is_founding(file: Path) -> bool:
     """Whether the file looks like a result of `assemble`. A pipe is left alone."""
     try:
         return file.is_file() and "entries" in read_json(file, GENESIS_BYTES_MAX)
-    except (FileMissing, FileUnreadable, FileMalformed, OSError, TypeError):
+    except FileMissing, FileUnreadable, FileMalformed, OSError, TypeError:
         return False
 
 

@@ -2,14 +2,11 @@
 
 from collections.abc import AsyncIterator, Hashable
 from contextlib import asynccontextmanager
-from typing import Generic, TypeVar
 
 import trio
 
-K = TypeVar("K", bound=Hashable)
 
-
-class KeyedLocks(Generic[K]):
+class KeyedLocks[K: Hashable]:
     """A lock for each key that somebody holds or waits for."""
 
     def __init__(self, holders_max: int = 1) -> None:

@@ -37,5 +37,5 @@ async def _receive_some(stream: trio.abc.ReceiveStream) -> bytes:
     """The next bytes, or none if the other side has ended."""
     try:
         return bytes(await stream.receive_some(_RECEIVE_BYTES))
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         return b""

@@ -151,7 +151,7 @@ def _load_credential(file: Path) -> str:
 def _find_account(user: str | None, config_file: Path) -> pwd.struct_passwd:
     try:
         return pwd.getpwuid(config_file.stat().st_uid) if user is None else pwd.getpwnam(user)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         whom = f"the owner of {config_file}" if user is None else repr(user)
         raise Invalid(
             "unknown_service_user", f"{whom} is no user of this machine; name one with --user"

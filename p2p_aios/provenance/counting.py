@@ -39,7 +39,7 @@ def _compare(order: CountingOrder, read: ReadPiece) -> CardFinding:
         return CardFinding.WRONG_CARD
     except PermissionError:  # the sandbox refused something: the owner is not to blame
         raise
-    except (OSError, ValueError, LookupError, RuntimeError):
+    except OSError, ValueError, LookupError, RuntimeError:
         # pyarrow raises them for files that are damaged, or that the pump never makes.
         return CardFinding.OTHER_DATA
     return CardFinding.RIGHT if is_right else CardFinding.WRONG_CARD

@@ -123,7 +123,7 @@ def parse_document(document: bytes) -> dict[str, Any]:
     """Empty if it is no JSON object: the chain does not check the document."""
     try:
         parsed = json.loads(document)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return parsed if isinstance(parsed, dict) else {}
 
@@ -141,7 +141,7 @@ def read_cards(document: bytes) -> tuple[DataCard, ...]:
     try:
         cards = parse_document(document).get("aios:card", [])
         return tuple(schema.from_json(DataCard, card) for card in cards)
-    except (ValueError, AttributeError, TypeError, Invalid):
+    except ValueError, AttributeError, TypeError, Invalid:
         return ()
 
 

@@ -31,7 +31,7 @@ def parse_rows(data: bytes | memoryview, *, uses_threads: bool) -> "pa.Table | N
             return file.read(use_threads=uses_threads)
     except MemoryError:
         raise
-    except (pa.ArrowException, OSError, ValueError):
+    except pa.ArrowException, OSError, ValueError:
         return None
 
 
@@ -43,7 +43,7 @@ def parse_outline(data: bytes | memoryview) -> Any:
     try:
         found = pq.read_metadata(pa.BufferReader(data))
         return [found.num_rows, found.schema.to_arrow_schema().names]
-    except (pa.ArrowException, OSError, ValueError):
+    except pa.ArrowException, OSError, ValueError:
         return None
 
 

@@ -55,7 +55,7 @@ class ChunkReader:
             return chunk_parser.parse_outline(data)
         try:
             return json.loads(self.sandbox.ask(chunk_parser.OUTLINE + data, OUTLINE_BYTES_MAX))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
 
 
@@ -91,6 +91,6 @@ def _check_rows(reply: bytes) -> "pa.Table | None":
     try:
         rows = pa.ipc.open_stream(reply).read_all()
         rows.validate(full=True)
-    except (pa.ArrowException, OSError, ValueError):
+    except pa.ArrowException, OSError, ValueError:
         return None
     return rows

@@ -152,7 +152,7 @@ def open_journal(folder: Path, *, is_read_only: bool = False) -> PumpJournal:
         journal = PumpJournal(path, schema.from_json(PumpPlan, json.loads(first)), file)
         for line in lines:
             journal._replay(json.loads(line))
-    except (ValueError, IndexError, TypeError, Invalid):
+    except ValueError, IndexError, TypeError, Invalid:
         file.close()
         raise damaged(path, "a line makes no sense; start again in another folder") from None
     if not is_read_only:

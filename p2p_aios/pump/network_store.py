@@ -50,7 +50,7 @@ def read_objects(index: Path) -> dict[Cid, Cid]:
             objects.pop(parse_cid(chunk), None)
             if object is not None:
                 objects[parse_cid(chunk)] = parse_cid(object)
-    except (ValueError, TypeError, Invalid):
+    except ValueError, TypeError, Invalid:
         raise damaged(index, "a line makes no sense") from None
     return objects
 

@@ -4,7 +4,7 @@ import importlib.util
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
@@ -25,7 +25,6 @@ LIBRARIES: Final = ("psycopg", "pymysql", "adbc_driver_postgresql", "adbc_driver
 """What the extra `pump` installs."""
 FILES: Final = ("csv", "jsonl", "parquet", "excel", "npz", *READSTAT_FORMATS)
 """Dialects of files with one table."""
-Named = TypeVar("Named", DataTable, "Relation")
 
 
 class DataSource(Protocol):
@@ -182,7 +181,7 @@ def _open_link(place: DataAddress, readers: int) -> "SqlLink":
     return SqliteLink(place, readers)
 
 
-def choose_tables(
+def choose_tables[Named: (DataTable, "Relation")](
     found: Sequence[Named], include: Sequence[str], exclude: Sequence[str]
 ) -> tuple[Named, ...]:
     """The tables whose names fit. Raises Invalid(`unknown_table`) for a pattern that fits none."""

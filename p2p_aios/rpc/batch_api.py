@@ -164,7 +164,7 @@ async def _read_form(request: Request) -> FormData:
             raise Invalid("params_invalid", f"the form cannot be read: {fault}") from None
 
 
-async def _in_pieces(body: bytes) -> AsyncGenerator[bytes, None]:
+async def _in_pieces(body: bytes) -> AsyncGenerator[bytes]:
     """Other requests get their turn between the pieces."""
     for start in range(0, len(body), _PIECE_BYTES):
         await trio.lowlevel.checkpoint()

@@ -33,7 +33,7 @@ def read_authorities(ca_file: Path | str | None = None) -> ssl.SSLContext:
             context.load_verify_locations(cadata=read_certificates(Path(file)))
         except (FileMissing, FileUnreadable, FileMalformed) as fault:
             raise Invalid("ca_file_unusable", f"the file of authorities: {fault}") from None
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             raise Invalid(
                 "ca_file_unusable",
                 f"{file} has no certificate, or a damaged one; it must be a PEM file with "

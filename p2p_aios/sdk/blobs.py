@@ -4,7 +4,7 @@ import base64
 import hashlib
 from collections.abc import Awaitable, Sequence
 from pathlib import Path
-from typing import Annotated, BinaryIO, Final, TypeVar
+from typing import Annotated, BinaryIO, Final
 
 import trio
 
@@ -30,7 +30,6 @@ from p2p_aios.units import Cid
 BLOB_BYTES_MAX: Final = 64 << 20
 _READ_BYTES: Final = 1 << 20
 _BlobText = Annotated[str, Size(0, 1 << 20)]
-B = TypeVar("B", bound=Bytes)
 
 
 class Blobs:
@@ -161,7 +160,7 @@ def read_blob_file(file: Path) -> bytes:
         raise Invalid("blob_too_large", f"{file} is larger than 64 MiB") from None
 
 
-async def _if_found(cid: Cid, fetching: Awaitable[B]) -> B | None:
+async def _if_found[B: Bytes](cid: Cid, fetching: Awaitable[B]) -> B | None:
     try:
         data = await fetching
     except Unavailable as fault:

@@ -12,7 +12,7 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.money.queries import AccountView, GetAccount, get_account
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.state import State, StateReader
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.light import LightClient, checked_anywhere
 from p2p_aios.sdk.origin import Origin
@@ -72,7 +72,7 @@ class CheckingReader:
         told = await self._plain.account(address, None)
         return replace(proven, next_nonce=max(told.next_nonce, proven.nonce))
 
-    async def record(
+    async def record[Record](
         self,
         table: Table[Record],
         key: bytes,

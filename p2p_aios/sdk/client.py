@@ -63,7 +63,7 @@ from p2p_aios.ledger.registry.queries import (
     list_validators,
 )
 from p2p_aios.ledger.rulebook import Rulebook
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.params import Params
 from p2p_aios.sdk.answers import hex_of
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX, Blobs
@@ -282,7 +282,7 @@ class Client:
         """
         return await self._reader.prove(self._rulebook.query(query), asked, height)
 
-    async def record(
+    async def record[Record](
         self,
         table: Table[Record],
         key: bytes = b"",

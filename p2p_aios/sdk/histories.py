@@ -19,7 +19,7 @@ class PastReward(NamedTuple):
 
 async def walk_history(
     client: Client, address: Address, entries_max: int = sys.maxsize
-) -> AsyncGenerator[HistoryEntry, None]:
+) -> AsyncGenerator[HistoryEntry]:
     """Its entries, newest first. Raises as `Client.history`."""
     before = None
     while entries_max > 0:

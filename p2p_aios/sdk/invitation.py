@@ -67,7 +67,7 @@ class KnownNode:
             if self.certificate:
                 context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
                 context.load_verify_locations(cadata=self.certificate)
-        except (ssl.SSLError, TypeError, ValueError):
+        except ssl.SSLError, TypeError, ValueError:
             raise Invalid("ca_file_unusable", f"the certificate of {self.url} is damaged") from None
         return self
 
@@ -142,7 +142,7 @@ def read_invitation(path: Path) -> Invitation:
         raise Invalid("invitation_unreadable", str(fault)) from None
     except FileMalformed as fault:
         why = str(fault)
-    except (Invalid, ValueError, TypeError, AttributeError, KeyError):
+    except Invalid, ValueError, TypeError, AttributeError, KeyError:
         why = "it is damaged; ask for it again, as an attachment"
     raise Invalid("invitation_unreadable", f"cannot use {path}: {why}")
 

@@ -270,7 +270,7 @@ def require_recent(trusted: Trusted) -> None:
         )
 
 
-async def checked_anywhere(read: Callable[[], Awaitable[T]], nodes: Nodes) -> T:
+async def checked_anywhere[T](read: Callable[[], Awaitable[T]], nodes: Nodes) -> T:
     """Call `read`. If a node cannot prove its answer, try the next one.
 
     Raises the error of the last node.

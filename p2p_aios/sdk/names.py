@@ -57,7 +57,7 @@ async def keep_names(client: Client) -> None:
                     await learn_names(client)
                     async for _ in changes:
                         await learn_names(client)
-        except* (Invalid, Unavailable):
+        except* Invalid, Unavailable:
             pass  # Names are only for people, and a proxy may block WebSockets.
         await trio.sleep(NAMES_S)
 

@@ -98,7 +98,7 @@ def _read(lock: IO[bytes]) -> Sent:
     try:
         raws = schema.decode_as(TransactionBatch, lock.read())
         return {schema.decode(Transaction, raw).body.nonce: raw for raw in raws}
-    except (Invalid, OSError):
+    except Invalid, OSError:
         return {}
 
 

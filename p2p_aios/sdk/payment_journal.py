@@ -72,7 +72,7 @@ class BatchJournal:
                 )
             for number, raw, height in map(json.loads, lines[1:]):
                 self._apply(range(count).index(number), bytes.fromhex(raw), int(height))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             raise Corrupt(
                 "batch_journal_damaged",
                 f"{self.path} is damaged; `aios account history` shows which lines are paid",

@@ -11,7 +11,7 @@ from p2p_aios.codec.versions import version_of
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.money.queries import AccountView, GetAccount, get_account
 from p2p_aios.ledger.query import Query
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.types.block import Header
@@ -44,7 +44,7 @@ class ChainReader(Protocol):
     async def account(self, address: Address, height: Height | None) -> AccountView:
         """An account. `next_nonce` counts the transactions that wait at the node."""
 
-    async def record(
+    async def record[Record](
         self,
         table: Table[Record],
         key: bytes,
@@ -92,7 +92,7 @@ class PlainReader:
     async def account(self, address: Address, height: Height | None) -> AccountView:
         return await self.read(get_account, GetAccount(address), height)
 
-    async def record(
+    async def record[Record](
         self, _: Table[Record], __: bytes, ___: Height | None, ____: StateProof | None = None
     ) -> Record | None:
         raise _nothing_trusted()

@@ -84,14 +84,14 @@ class NodeSocket:
         message = self._backlog.popleft() if self._backlog else await self._read()
         try:
             return message["params"]["result"]
-        except (KeyError, TypeError):
+        except KeyError, TypeError:
             raise _malformed(str(message)) from None
 
     async def _read(self) -> dict[str, Any]:
         text = await self.receive_text()
         try:
             message = json.loads(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise _malformed(str(text)) from None
         if not isinstance(message, dict):
             raise _malformed(str(text))

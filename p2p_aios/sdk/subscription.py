@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
@@ -41,11 +41,9 @@ POLL_S: Final = 1.0
 ALL: Final = 1 << 62
 """More notices than a block has."""
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
-class SubscriptionTopic(Generic[T]):
+class SubscriptionTopic[T]:
     """What to subscribe to, and how to read missed notices."""
 
     params: dict[str, Any]
@@ -56,7 +54,7 @@ class SubscriptionTopic(Generic[T]):
     """Reads the notices of a past block, in order. None if blocks do not contain them."""
 
 
-class Notifications(Generic[T]):
+class Notifications[T]:
     """The notices of a subscription: `async for notice in notifications`."""
 
     def __init__(self, channel: trio.abc.ReceiveChannel[Any]) -> None:
@@ -80,7 +78,7 @@ class Notifications(Generic[T]):
 
 
 @asynccontextmanager
-async def open_subscription(
+async def open_subscription[T](
     calls: Calls, token: str | None, topic: SubscriptionTopic[T]
 ) -> AsyncIterator[Notifications[T]]:
     """Subscribe to new notices. Raises the error of the node, or
@@ -94,7 +92,7 @@ async def open_subscription(
 @trio.as_safe_channel  # type: ignore[attr-defined, untyped-decorator]  # trio-typing is older
 async def _follow(
     calls: Calls, token: str | None, topic: SubscriptionTopic[Any]
-) -> AsyncGenerator[Any, None]:
+) -> AsyncGenerator[Any]:
     """Yields None when subscribed, then notices, and at the end the error that stopped it."""
     # Imported here, because most programs only call.
     from p2p_aios.sdk.socket import open_socket
@@ -185,7 +183,7 @@ class _Progress:
         return True
 
 
-class _Reader(Generic[T]):
+class _Reader[T]:
     """Reads notices from one connection: first those that were missed up to `tip`, then new
     ones."""
 

@@ -101,7 +101,7 @@ def is_unreachable(fault: AiosError) -> bool:
     return fault.has(Trait.UNSERVED) and fault.has(Trait.SLOW)
 
 
-async def insist(attempt: Callable[[], Awaitable[T]]) -> T:
+async def insist[T](attempt: Callable[[], Awaitable[T]]) -> T:
     """Repeat an attempt while the node may be a few blocks behind, or the other may still dial it.
 
     The caller waits, so that no transfer keeps its place at the node meanwhile.

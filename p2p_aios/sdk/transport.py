@@ -422,7 +422,7 @@ def fault_of(error: Any) -> AiosError:
         told = data.pop("traits", ["elsewhere"] if kind is Unavailable else [])
         traits = [TRAITS[name] for name in told if name in TRAITS]
         return kind(str(data.pop("code")), str(error["message"]), *traits, **data)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return _malformed(f"error {str(error)[:200]}")
 
 
@@ -446,7 +446,7 @@ def _result_or_fault(answer: dict[str, Any]) -> Any | AiosError:
 def _parse(body: bytes) -> Any:
     try:
         return json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         start = body[:80].decode(errors="replace")
         raise _malformed(f"{start!r} is not JSON; is this the URL of an AIOS node?") from None
 

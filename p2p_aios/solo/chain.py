@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -195,11 +195,8 @@ class Solo(StoredBackend):
             self.feed.publish(FinalizedBlock(each.block, certificate), outcome)
 
 
-S = TypeVar("S", bound=Solo)
-
-
 @asynccontextmanager
-async def open_solo(
+async def open_solo[S: Solo](
     genesis: Genesis,
     key: KeyPair,
     kind: type[S] = Solo,  # type: ignore[assignment]

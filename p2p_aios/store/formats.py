@@ -49,7 +49,7 @@ def is_old_genesis(file: Path) -> bool:
     try:
         # A pipe is left alone: it can be read only once.
         return file.is_file() and "validator_share" in read_json(file, GENESIS_BYTES_MAX)["params"]
-    except (FileMissing, FileUnreadable, FileMalformed, OSError, LookupError, TypeError):
+    except FileMissing, FileUnreadable, FileMalformed, OSError, LookupError, TypeError:
         return False
 
 

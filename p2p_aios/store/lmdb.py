@@ -278,7 +278,7 @@ def check_stored_format(
         about = env.open_db(_ABOUT, create=False)
         with env.begin() as txn:
             stored_kind, stored = cbor.decode(txn.get(_FORMAT, b"", db=about))
-    except (lmdb.NotFoundError, lmdb.IncompatibleError, Invalid, TypeError, ValueError):
+    except lmdb.NotFoundError, lmdb.IncompatibleError, Invalid, TypeError, ValueError:
         stored_kind = stored = None
     if stored_kind != kind or not isinstance(stored, int):
         raise Corrupt("store_foreign", f"{folder} contains another database, and no {kind}")

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Annotated, Final, Self, TypeVar
+from typing import Annotated, Final, Self
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cbor import MESSAGE_BYTES_MAX
@@ -52,8 +52,6 @@ GAP: Final = b"gap"
 FILLING: Final = b"filling"
 OUTCOME_BYTES_MAX: Final = 64 << 20
 """Size limit for the decoder of stored outcomes."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,7 +277,7 @@ def history_pruned(what: str, first: int) -> Unavailable:
     )
 
 
-def decode_stored(kind: type[T], value: bytes, bytes_max: int = MESSAGE_BYTES_MAX) -> T:
+def decode_stored[T](kind: type[T], value: bytes, bytes_max: int = MESSAGE_BYTES_MAX) -> T:
     """Raises Corrupt(`store_damaged`)."""
     try:
         return schema.decode(kind, value, bytes_max)

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
 from contextlib import suppress
 from contextvars import copy_context
-from typing import Final, Generic, TypeVar
+from typing import Final, TypeVar
 
 import trio
 
@@ -24,7 +24,7 @@ StoppableWork = Callable[[trio.CancelScope], Awaitable[T | None]]
 """Returns None only if the scope was cancelled."""
 
 
-def run_blocking(work: StoppableWork[T]) -> T:
+def run_blocking[T](work: StoppableWork[T]) -> T:
     """Raises as `work`; KeyboardInterrupt."""
     thread = _WorkThread(work)
     try:
@@ -39,7 +39,7 @@ def run_blocking(work: StoppableWork[T]) -> T:
     return thread.result()
 
 
-async def run_in_asyncio(work: StoppableWork[T]) -> T:
+async def run_in_asyncio[T](work: StoppableWork[T]) -> T:
     """As `run_blocking`, but the event loop goes on."""
     thread = _WorkThread(work)
     thread.start()
@@ -54,17 +54,17 @@ async def run_in_asyncio(work: StoppableWork[T]) -> T:
     return thread.result()
 
 
-class _WorkThread(threading.Thread, Generic[T]):
+class _WorkThread[T](threading.Thread):
     def __init__(self, work: StoppableWork[T]) -> None:
         super().__init__(name="aios-work")
         self.is_stopped = threading.Event()
         self.outcome: Future[T | None] = Future()
         self._work = work
-        self._context = copy_context()
+        self._variables = copy_context()
 
     def run(self) -> None:
         try:
-            self.outcome.set_result(self._context.run(trio.run, self._perform))
+            self.outcome.set_result(self._variables.run(trio.run, self._perform))
         except BaseException as error:  # noqa: BLE001 (the caller gets it)
             self.outcome.set_exception(_plain(error))
 

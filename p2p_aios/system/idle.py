@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Hashable
 from functools import cache, lru_cache
 from threading import Lock, Thread
-from typing import Final, Generic, TypeVar
+from typing import Final, TypeVar
 
 from p2p_aios.system.memory import release_memory
 
@@ -63,7 +63,7 @@ class IdleTimer:
             return left_s
 
 
-class IdleCache(Generic[T]):
+class IdleCache[T]:
     """An `lru_cache` for models, which empties itself `idle_s` after the last call."""
 
     def __init__(self, load: Callable[..., T], count_max: int) -> None:

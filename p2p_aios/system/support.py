@@ -10,7 +10,8 @@ import os
 import re
 import sys
 
-PYTHONS = ((3, 11), (3, 12), (3, 13))
+PYTHONS = ((3, 14),)
+"""Ray has no build for newer ones."""
 GLIBC_MIN = (2, 28)
 """The wheels of pyarrow and cbor2 need it."""
 LINUX_MIN = (3, 17)
@@ -50,7 +51,7 @@ def find_obstacle() -> str | None:
     if sys.platform not in ("linux", "darwin"):
         return f"AIOS needs Linux or macOS, and this is {_name()}: {ELSEWHERE}, such as WSL 2"
     if sys.version_info[:2] not in PYTHONS:
-        wanted = f"{_dotted(PYTHONS[0])} to {_dotted(PYTHONS[-1])}"
+        wanted = " or ".join(map(_dotted, PYTHONS))
         return f"AIOS needs Python {wanted}, and this is Python {_dotted(sys.version_info[:2])}"
     if not is_linux():
         return None

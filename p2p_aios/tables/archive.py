@@ -82,7 +82,7 @@ def _read_array(archive: zipfile.ZipFile, name: str) -> npt.NDArray[Any]:
     try:
         with archive.open(found[0]) as member:
             return _parse(member, name)
-    except (FileMalformed, MemoryError):
+    except FileMalformed, MemoryError:
         raise
     except Exception:  # noqa: BLE001 - as above, for damaged contents
         pass

@@ -110,7 +110,7 @@ def spell_records(data: bytes) -> Iterator[tuple[dict[str, str | None], dict[str
         try:
             "".join(row).encode()
             texts = {name: _spell(value) for name, value in row.items()}
-        except (RecursionError, UnicodeError):
+        except RecursionError, UnicodeError:
             raise TableFault("a value is nested too deep, or a key is no Unicode", line) from None
         yield texts, {name: not isinstance(value, str) for name, value in row.items()}
 
@@ -279,7 +279,7 @@ def _numbered_rows(
             continue
         try:
             row = json.loads(record, parse_float=fraction, object_pairs_hook=_unique)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             row = None
         if not isinstance(row, dict):
             raise TableFault("each line must be one JSON object, with each key once", line)
@@ -312,7 +312,7 @@ def _rewritten(data: bytes, change: Callable[[dict[str, Any]], Any]) -> bytes:
     for line, row in _numbered_rows(data):
         try:
             lines[line] = _write(change(row)).encode()
-        except (RecursionError, UnicodeError):
+        except RecursionError, UnicodeError:
             raise TableFault("a value is nested too deep, or is no Unicode", line) from None
     return b"\n".join(lines)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import starmap
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from p2p_aios.tables.csv_format import (
     HEAD_BYTES,
@@ -40,11 +40,10 @@ _PREFACE: Final = re.compile(rb'(?:"?sep=([,;\t|])"?(?:\r\n|\r|\n))?[\r\n]*')
 """What may stand before the header: the line `sep=;` of Excel, and empty lines."""
 _LINES: Final = CsvFormat("\n", quotes=False)
 """For a file whose separator is not known yet: each line is one cell."""
-Form = TypeVar("Form", CsvFormat, JsonLines)
 
 
 @dataclass(frozen=True, slots=True)
-class LineFile(Generic[Form]):
+class LineFile[Form: (CsvFormat, JsonLines)]:
     """The records of a file."""
 
     file: PlainFile

@@ -237,7 +237,7 @@ def load_dataset(folder: Path, name: str) -> TableCells:
     empty = pa.schema([(column, pa.string()) for column in names]).empty_table()
     try:
         table = pa.concat_tables([part.select(names) for part in parts] or [empty])
-    except (KeyError, pa.ArrowInvalid):
+    except KeyError, pa.ArrowInvalid:
         table = None
     if table is None or table.num_rows != chosen[0].rows:
         raise damaged(folder, "its chunks are not what the manifest says")

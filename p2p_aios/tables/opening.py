@@ -67,7 +67,7 @@ def _binary_format(file: PlainFile) -> str:
         try:
             with zipfile.ZipFile(file.location) as archive:
                 inner = zip_format(archive.namelist())
-        except (zipfile.BadZipFile, RuntimeError):
+        except zipfile.BadZipFile, RuntimeError:
             inner = ""
         if not inner:
             raise malformed(file.path, "it holds another archive: unpack it yourself")

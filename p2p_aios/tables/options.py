@@ -57,7 +57,7 @@ class TableOptions:
         try:
             codecs.getincrementaldecoder(self.encoding or "utf-8")
             "".encode(self.encoding or "utf-8")  # Refuses codecs such as `hex`.
-        except (LookupError, ValueError):
+        except LookupError, ValueError:
             raise _wrong("--encoding must be a name such as utf-8, cp1252 or shift_jis") from None
 
 

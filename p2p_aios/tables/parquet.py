@@ -40,7 +40,7 @@ class ParquetParts:
             pq.read_metadata(file.location)
         except pa.ArrowNotImplementedError:
             self._footer, self._wide = narrow_metadata(file)
-        except (pa.ArrowException, OSError, UnicodeError):
+        except pa.ArrowException, OSError, UnicodeError:
             pass  # `_open` words it.
         with self._open() as parquet:
             self._metadata = parquet.metadata
@@ -105,7 +105,7 @@ class ParquetParts:
         stored = (self._metadata.metadata or {}).get(b"ARROW:schema", b"")
         try:
             return pa.ipc.read_schema(pa.py_buffer(b64decode(stored)))
-        except (ValueError, OSError, pa.ArrowException):
+        except ValueError, OSError, pa.ArrowException:
             return pa.schema([])
 
     def _check_size(self, groups: range) -> None:

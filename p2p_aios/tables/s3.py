@@ -294,7 +294,7 @@ def _read_profile(name: str) -> dict[str, str]:
         try:
             with suppress(FileNotFoundError):
                 config.read_string(Path(path).read_text("utf-8-sig"))
-        except (configparser.Error, UnicodeError, OSError):
+        except configparser.Error, UnicodeError, OSError:
             raise Invalid("s3_refused", f"cannot read the AWS profiles in {path}") from None
     sections = [config[title] for title in (f"profile {name}", name) if title in config]
     if not sections and name != "default":

@@ -44,7 +44,7 @@ def narrow_metadata(file: PlainFile) -> tuple[pq.FileMetaData | None, dict[str, 
         signs = _narrow_schema(memoryview(schema)[8:])  # After the marker and the length.
         footer = footer[: found.start(1)] + b64encode(schema) + footer[found.end(1) :]
         return pq.read_metadata(pa.BufferReader(_MAGIC + footer)), signs
-    except (struct.error, ValueError, IndexError, OSError, pa.ArrowException):
+    except struct.error, ValueError, IndexError, OSError, pa.ArrowException:
         return None, {}
 
 

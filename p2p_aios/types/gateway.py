@@ -12,7 +12,7 @@ raw blob frames as it announces. Everything is data: no frame ever holds code.
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Final, Generic, TypeVar
+from typing import Annotated, Any, Final
 
 from p2p_aios import aliases
 from p2p_aios.codec import schema
@@ -51,12 +51,8 @@ class WorkAnswer(Tagged):
     __slots__ = ()
 
 
-A = TypeVar("A", bound=WorkAnswer)
-H = TypeVar("H")
-
-
 @dataclass(frozen=True, slots=True)
-class Answered(Generic[A]):
+class Answered[A: WorkAnswer]:
     """An answer with its blobs."""
 
     answer: A
@@ -204,7 +200,7 @@ class AgentAnswer:
 AgentReply = Annotated[AgentAnswer | Failure, Variants({1: AgentAnswer, 2: Failure})]
 
 
-class Handlers(Generic[H]):
+class Handlers[H]:
     """Who answers which request, by its type."""
 
     def __init__(self, table: Mapping[type[WorkRequest], H]) -> None:
@@ -226,7 +222,7 @@ class Handlers(Generic[H]):
         return schema.decode(kind, opaque.data), handler
 
 
-def open_answer(answer: WorkAnswer, expected: type[A]) -> A:
+def open_answer[A: WorkAnswer](answer: WorkAnswer, expected: type[A]) -> A:
     """The answer as its own type; `answer` is as a frame carried it.
 
     Raises Unavailable(`compute_failed`) where it is another one.

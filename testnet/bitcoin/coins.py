@@ -62,7 +62,7 @@ class CoinSet:
                     if script[:1] != RETURN and len(script) <= SCRIPT_BYTES_MAX:
                         coin = HeldCoin(id, index, self.height, is_coinbase, satoshis, script)
                         self._coins[id, index] = coin
-        except (KeyError, IndexError):
+        except KeyError, IndexError:
             raise Invalid(
                 "bitcoin_data_damaged",
                 f"bitcoin block {self.height} is damaged, or spends a coin that does not exist",

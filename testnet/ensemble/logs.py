@@ -32,7 +32,7 @@ def tail(log: Path, lines: int) -> Sequence[str]:
         return ()
 
 
-async def follow(log: Path, position: int) -> AsyncGenerator[str, None]:
+async def follow(log: Path, position: int) -> AsyncGenerator[str]:
     """Yield the text after byte `position`, and all later text, also after the log was renamed."""
     moved_ns = _moved_ns(log)
     while True:

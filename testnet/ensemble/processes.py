@@ -64,7 +64,7 @@ def read_process(pid: int) -> ProcessRow | None:
     """None if there is no such process, or if the system hides it from this user."""
     try:
         stat = _read(pid, "stat").decode(errors="replace")
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return None
     # The command is in parentheses, and may contain spaces and parentheses.
     rest = stat[stat.rindex(")") + 2 :].split()
@@ -110,7 +110,7 @@ def signal_process(process: ProcessId, signum: int) -> bool:
             os.kill(process.pid, signum)
         else:
             signal.pidfd_send_signal(handle, signum)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return False
     finally:
         if handle is not None:

@@ -48,8 +48,7 @@ def drop_long_logs(layout: Layout, plan: Plan) -> None:
 
 def _has_only_samples(layout: Layout, worker: str) -> bool:
     """The user may have given it other data in its configuration."""
-    from compute.contributor.config import SiteData
-    from compute.contributor.config_file import read_site_config
+    from compute.contributor.api import SiteData, read_site_config
 
     data = read_site_config(layout.worker(worker) / SITE_FILE).data
     return data == SiteData.of(layout.worker_table(worker))

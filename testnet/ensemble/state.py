@@ -59,7 +59,7 @@ def read_state(layout: Layout) -> EnsembleState | None:
     """None if the testnet has not run since the system booted, or if the file is damaged."""
     try:
         state = _state_of(json.loads(layout.state_file.read_text()))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None
     return state if state.boot == boot_id() else None
 
@@ -113,7 +113,7 @@ def supervisor_of(layout: Layout) -> ProcessId | None:
     try:
         pid, started_ticks = layout.lock_file.read_text().split()
         return ProcessId(int(pid), int(started_ticks))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

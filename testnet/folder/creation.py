@@ -267,7 +267,7 @@ def _check_unused(layout: Layout) -> None:
 def _has_genesis(layout: Layout) -> bool:
     try:
         genesis = read_json(layout.genesis_file, GENESIS_BYTES_MAX)
-    except (FileMissing, FileUnreadable, FileMalformed):
+    except FileMissing, FileUnreadable, FileMalformed:
         return False
     return isinstance(genesis, dict) and str(genesis.get("network")).startswith(NETWORK_PREFIX)
 

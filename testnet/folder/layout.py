@@ -264,7 +264,7 @@ def read_token(layout: Layout, plan: Plan) -> str | None:
     """`rpc.token` of the first node. None if it has none, or if this user cannot read it."""
     try:
         config = read_toml(layout.node(plan.nodes[0].name) / "config.toml", PLAN_BYTES_MAX)
-    except (FileMissing, FileUnreadable, FileMalformed):
+    except FileMissing, FileUnreadable, FileMalformed:
         return None
     match config:
         case {"rpc": {"token": str(token)}}:

@@ -60,7 +60,7 @@ def _unpack(path: Path) -> bytes:
         ) from None
     except FileUnreadable as fault:
         raise Unavailable("mnist_unreadable", str(fault)) from None
-    except (FileMalformed, OSError, EOFError, zlib.error):
+    except FileMalformed, OSError, EOFError, zlib.error:
         raise _malformed(path) from None
 
 
@@ -75,7 +75,7 @@ def _join(folder: Path, images: bytes, labels: bytes, rows: int) -> LocalData:
     scaled = (pixels.astype(np.float32) / np.float32(255) - np.float32(INK_MEAN)) / np.float32(
         INK_DEVIATION
     )
-    return LocalData(scaled.reshape(rows, PIXELS), classes)
+    return LocalData(scaled.astype(np.float32, copy=False).reshape(rows, PIXELS), classes)
 
 
 def _malformed(path: Path) -> Invalid:

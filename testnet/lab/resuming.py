@@ -57,7 +57,7 @@ def _parse(line: str) -> tuple[Any, Any] | None:
     """None for a line in which an interrupted experiment has ended."""
     try:
         run, result = json.loads(line)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     return run, result
 

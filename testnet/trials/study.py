@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import combinations
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -62,8 +62,6 @@ CONSENT_TEXT: Final = (
 APP_CONSENT: Final = (
     "the app is your own, so these sites approve it and allow averaging; it runs with your rights"
 )
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +225,7 @@ async def _open_watched(
         raise first_error(group, AiosError, Exception) from None
 
 
-async def _in_thread(work: Callable[[], T]) -> T:
+async def _in_thread[T](work: Callable[[], T]) -> T:
     return await trio.to_thread.run_sync(work, abandon_on_cancel=True)  # type: ignore[call-arg]
 
 

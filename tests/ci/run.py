@@ -134,8 +134,6 @@ class Run:
         """Install what the subjects need. If that does not work, return their outcome."""
         if not self._is_set_up:
             unpack_releases(self._checkout)
-            if self._is_ci and not install("python", self._end):
-                raise CannotRun("Python is not installed")
             status, _ = run_shell(self._line.replace(QUICK, "--version"), self._end)
             if status:
                 raise CannotRun("the README's command cannot install AIOS")

@@ -22,7 +22,6 @@ VARIABLES = {
     "mcp": "AIOS_MCP_KIT",
     "models": "AIOS_PRETRAINED",
     "py-clients": "AIOS_PYTHON_CLIENTS",
-    "python": "PATH",
     "s3": "AIOS_SEAWEEDFS",
     "wheel": "AIOS_WHEEL",
 }
@@ -46,8 +45,7 @@ def install(tool: str, deadline: float) -> bool:
     else:
         return False
     if tool in VARIABLES:
-        endings = {"python": f":{os.environ['PATH']}", "conda": "/bin/python"}
-        os.environ[VARIABLES[tool]] = f"{folder}{endings.get(tool, '')}"
+        os.environ[VARIABLES[tool]] = str(folder / "bin" / "python" if tool == "conda" else folder)
     return True
 
 

@@ -48,7 +48,7 @@ def _rows_in(shard: bytes) -> int:
     """What its header says; 1 for what is no shard."""
     try:
         return int(cbor.decode_lenient(shard)[1])
-    except (Invalid, TypeError, LookupError):
+    except Invalid, TypeError, LookupError:
         return 1
 
 

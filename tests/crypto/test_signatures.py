@@ -48,7 +48,7 @@ def ecdsa_accepts(case):
     try:
         key = ecdsa.VerifyingKey.from_string(case.public_key, CURVE)
         return key.verify_digest(case.signature, case.digest)
-    except (ecdsa.BadSignatureError, ecdsa.MalformedPointError):
+    except ecdsa.BadSignatureError, ecdsa.MalformedPointError:
         return False
 
 
@@ -57,7 +57,7 @@ def openssl_accepts(case):
         key = ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256K1(), case.public_key)
         der = encode_dss_signature(case.r, case.s)
         key.verify(der, case.digest, ec.ECDSA(Prehashed(SHA256())))
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True
 

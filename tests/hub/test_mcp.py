@@ -100,7 +100,7 @@ def test_malformed_and_oversized_requests(url, content, status, number):
 def test_the_conformance_kit(url, scenario, tmp_path):
     """Its other scenarios for servers need the kit's own tools, prompts or resources."""
     command = ["conformance", "server", "--url", f"{url}/mcp", "--scenario", scenario]
-    env = {"PATH": f"{KIT}/bin:{os.defpath}"}
+    env = {"PATH": f"{KIT}/bin:{os.environ['PATH']}"}
     done = subprocess.run(command, env=env, cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-2000:]
     assert ", 0 failed" in done.stdout

@@ -1,6 +1,6 @@
 """What the ledger's queries answer, in every phase."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -81,12 +81,10 @@ from tests.ledger.world import (
     reveal,
 )
 
-P = TypeVar("P")
-V = TypeVar("V")
 UPDATES = [Update(worker, cid(f"update {i}")) for i, worker in enumerate(WORKERS)]
 
 
-def read(world: World, query: Query[P, V], asked: P) -> V:
+def read[P, V](world: World, query: Query[P, V], asked: P) -> V:
     return query.require(query.answer(world.state, PARAMS, asked), asked)
 
 

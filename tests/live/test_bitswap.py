@@ -1,6 +1,6 @@
 """IPFS programs and this node fetch blocks from each other, and hostile ones cannot harm it.
 
-The tests with Helia need Node.js 22 or newer, and a folder that `AIOS_HELIA` names:
+The tests with Helia need Node.js 26 or newer, and a folder that `AIOS_HELIA` names:
 
     npm install --legacy-peer-deps --prefix $AIOS_HELIA helia @helia/unixfs
 """
@@ -134,7 +134,7 @@ def test_no_message_raises_anything_else_than_our_errors(frames: list[bytes]) ->
             for frame in frames:
                 try:
                     await tested._handle(b"peer", frame)
-                except (Invalid, Unavailable):
+                except Invalid, Unavailable:
                     continue
                 assert len(tested._wants.get(b"peer", ())) <= WANTS_MAX
             nursery.cancel_scope.cancel()
@@ -182,11 +182,11 @@ async def pieces() -> AsyncIterator[bytes]:
 def helia(folder: Path, *arguments: str, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
     """Run `helia_peer.mjs` beside the packages that it needs."""
     packages = Path(HELIA) / "node_modules"
-    node = shutil.which("node", path=f"{HELIA}/bin:{os.environ['PATH']}")
+    node = shutil.which("node")
     if not HELIA or not (packages / "helia").is_dir():
         pytest.skip("AIOS_HELIA names no folder with Helia")
-    if node is None or subprocess.check_output([node, "--version"]) < b"v22":
-        pytest.skip("there is no Node.js 22")
+    if node is None or subprocess.check_output([node, "--version"]) < b"v26":
+        pytest.skip("there is no Node.js 26")
     folder.mkdir(exist_ok=True)
     program = folder / "peer.mjs"
     shutil.copy(Path(__file__).with_name("helia_peer.mjs"), program)

@@ -109,7 +109,7 @@ async def test_a_part_between_two_collections_is_found_and_not_read_again(
     if does_disk_fail:
         with monkeypatch.context() as patch:
             patch.setattr(store, "archive", fail)
-            with pytest.raises(Unavailable):
+            with pytest.raises(Unavailable, match="the disk is full"):
                 archivist.collect(LATE)
     archivist.collect(LATE)
     assert set(store) == {rows}

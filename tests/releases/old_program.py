@@ -65,6 +65,7 @@ def unpack_release(commit: str, scratch: Path) -> Path:
 def find_release(commit: str, scratch: Path) -> Program:
     source = unpack_release(commit, scratch)
     _declare_commands(source)
+    _allow_this_python(source)
     (source / "sitecustomize.py").write_text(RARE_COLLECTIONS)
     program = Program(source)
     asked = f"import {', '.join(PACKAGES)}; print({', '.join(f'{p}.__file__' for p in PACKAGES)})"
@@ -105,6 +106,12 @@ def _declare_commands(source: Path) -> None:
     (folder / "entry_points.txt").write_text(f"[aios.commands]\n{lines}")
 
 
+def _allow_this_python(source: Path) -> None:
+    """A release refuses the versions of Python that are newer than itself."""
+    if (support := source / "p2p_aios" / "system" / "support.py").exists():
+        support.write_text(f"{support.read_text()}\nPYTHONS += ({sys.version_info[:2]},)\n")
+
+
 def _archive(commit: str) -> bytes:
     if named := os.environ.get("AIOS_RELEASES"):
         if not Path(named, commit, "p2p_aios").is_dir():
@@ -112,7 +119,7 @@ def _archive(commit: str) -> bytes:
         return subprocess.check_output(["tar", "-c", "-C", Path(named, commit), *PARTS])
     try:
         return subprocess.check_output(["git", "-C", ROOT, "archive", commit, *PARTS])
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip(f"git has no commit {commit}: set AIOS_RELEASES to a folder that holds it")
 
 

@@ -31,9 +31,7 @@ def pack(folder: Path, archive: Path) -> None:
 
 def extract(archive: Path, folder: Path) -> None:
     with tarfile.open(fileobj=BytesIO(_decompressed(archive))) as packed:
-        # Python has filters from 3.11.4 on, and Debian 12 has 3.11.2.
-        packed.extraction_filter = getattr(tarfile, "tar_filter", None)
-        packed.extractall(folder)
+        packed.extractall(folder, filter="tar")
 
 
 @cache

@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import trio
 
@@ -80,11 +79,10 @@ TASK = SubmitTask(
     budget=Amount(100 * AIOS),
     bond=Amount(AIOS),
 )
-S = TypeVar("S", bound=Solo)
 
 
 @asynccontextmanager
-async def open_world(kind: type[S] = Solo) -> AsyncIterator[S]:  # type: ignore[assignment]
+async def open_world[S: Solo](kind: type[S] = Solo) -> AsyncIterator[S]:  # type: ignore[assignment]
     """The chain of GENESIS, at height 0."""
     async with open_solo(GENESIS, VALIDATOR, kind) as solo:
         yield solo

@@ -65,8 +65,8 @@ def musl(_name):
         ({"platform": "darwin", "confstr": musl}, None),
         ({"platform": "darwin", "version_info": (3, 9, 6)}, "this is Python 3.9"),
         ({"platform": "win32"}, "this is Windows"),
-        ({"version_info": (3, 10, 4)}, "Python 3.11 to 3.13, and this is Python 3.10"),
-        ({"version_info": (3, 14, 0)}, "this is Python 3.14"),
+        ({"version_info": (3, 13, 4)}, "Python 3.14, and this is Python 3.13"),
+        ({"version_info": (3, 15, 0)}, "this is Python 3.15"),
         ({"confstr": musl}, "musl"),
         ({"confstr": lambda _: None}, "musl"),
         ({"confstr": lambda _: "glibc 2.17"}, "this system has glibc 2.17"),
@@ -74,7 +74,7 @@ def musl(_name):
     ],
 )
 def test_the_obstacle_is_named(monkeypatch, changed, words):
-    good = {"platform": "linux", "version_info": (3, 13, 1), "release": "5.15.1-microsoft-WSL2"}
+    good = {"platform": "linux", "version_info": (3, 14, 1), "release": "5.15.1-microsoft-WSL2"}
     system = SimpleNamespace(**good | {"confstr": lambda _: "glibc 2.28"} | changed)
     system.uname = lambda: system
     monkeypatch.setattr(support, "sys", system)
@@ -102,6 +102,15 @@ def test_the_check_can_be_read_by_the_pythons_that_it_refuses():
     (major, first), (_, last) = support.PYTHONS[0], support.PYTHONS[-1]
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert project["requires-python"] == f">={major}.{first},<{major}.{last + 1}"
+    assert (ROOT / ".python-version").read_text() == f"{major}.{last}\n"
+
+
+def test_what_runs_in_the_environment_of_a_flower_app_can_be_read_by_its_python():
+    flower = ROOT / "compute" / "flower"
+    paths = [*flower.glob("hosted/*.py"), flower / "host.py", flower / "array_files.py"]
+    assert len(paths) > 10
+    for path in paths:
+        ast.parse(path.read_text(), str(path), feature_version=(3, 10))
 
 
 def test_a_file_in_memory_needs_no_function_of_python(monkeypatch):

@@ -172,7 +172,7 @@ def _follow_grammar(own: _GrowingDraft, grammar: "TokenGrammar") -> bool:
         if len(own.tokens) == 1:
             own.grammar = grammar = grammar.fork()
         grammar.take(own.tokens[-1])
-    except (Invalid, MemoryError):
+    except Invalid, MemoryError:
         return False
     return not grammar.is_complete
 

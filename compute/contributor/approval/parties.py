@@ -16,7 +16,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.ledger.membership.records import MEMBER_RECORDS, PRIVATE
 from p2p_aios.ledger.registry.records import VALIDATOR_INDEX
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.tables.names import fold_letters
 from p2p_aios.units import Address, Hash
 
@@ -24,7 +24,9 @@ Parties = Annotated[tuple[RequestParty, ...], Size(0, 1 << 16)]
 
 
 class RecordProver(Protocol):
-    async def prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]: ...
+    async def prove[Record](
+        self, table: Table[Record], key: bytes = b""
+    ) -> ProvenRecord[Record]: ...
 
 
 @dataclass(frozen=True, slots=True)

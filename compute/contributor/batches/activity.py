@@ -65,7 +65,7 @@ def read_activity(folder: Path) -> BatchActivity:
         activity = schema.decode(BatchActivity, (folder / ACTIVITY).read_bytes())
         with (folder / ACTIVITY_LOCK).open("rb") as lock:
             has_ended = try_lock(lock.fileno(), folder, is_shared=True)
-    except (OSError, AiosError):
+    except OSError, AiosError:
         return BatchActivity()
     if has_ended:
         return BatchActivity(tuple(replace(machine, actors=0) for machine in activity.machines))

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from textwrap import shorten
-from typing import TYPE_CHECKING, Annotated, Final, TypeGuard, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final, TypeGuard
 
 import numpy as np
 import trio
@@ -53,7 +53,6 @@ if TYPE_CHECKING:
 READER: Final = "compute.contributor.data.dataset_reader"
 SHOWN_CHARS_MAX: Final = 300
 WordText = Annotated[str, Size(0, 1 << 16)]
-T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 
@@ -138,7 +137,7 @@ class RowsForm:
     first_chunks: Annotated[tuple[Cid, ...], Size(0, NAMING_CHUNKS_MAX)] = ()
 
 
-def find_table(tables: Mapping[str, T], name: str) -> T:
+def find_table[T](tables: Mapping[str, T], name: str) -> T:
     """name: empty for the first. Raises Invalid(`table_not_offered`)."""
     if name and name not in tables:
         raise Invalid("table_not_offered", f"the site offers no table {name!r}")
@@ -229,7 +228,7 @@ def is_arrays(path: Path) -> bool:
     try:
         with zipfile.ZipFile(path) as archive:
             return zip_format(archive.namelist()) == "npz"
-    except (zipfile.BadZipFile, OSError, RuntimeError, ValueError):
+    except zipfile.BadZipFile, OSError, RuntimeError, ValueError:
         return False
 
 

@@ -127,7 +127,7 @@ def read_batches(
                         yield from (
                             mapping.apply(pa.Table.from_batches([batch])).select(names).to_batches()
                         )
-    except (pa.ArrowException, KeyError, ValueError):
+    except pa.ArrowException, KeyError, ValueError:
         done = -1
     if done != table.rows:
         raise Corrupt("dataset_damaged", f"{table.title} has not the rows that the manifest says")

@@ -132,7 +132,7 @@ def _keep_address(folder: Path, old: str, new: str) -> None:
 def _read_address(folder: Path) -> tuple[str, int] | tuple[None, None]:
     try:
         return parse_host_port((folder / ADDRESS_FILE).read_text().strip())
-    except (OSError, ValueError, Invalid):
+    except OSError, ValueError, Invalid:
         return None, None
 
 
@@ -156,7 +156,7 @@ def _find_host(node_url: str) -> str | None:
     """None without a network, and if the node has IPv6 only, or is behind a proxy."""
     try:
         host = address_here(f"{urlsplit(node_url).hostname}:443")
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         return None
     return LOOPBACK_HOST if host.startswith("127.") else host
 
@@ -168,7 +168,7 @@ def _is_reachable(node_url: str) -> bool:
         place = host_and_port(proxy.url if proxy else node_url)
         with socket.create_connection(place, CONNECT_S_MAX):
             return True
-    except (OSError, Invalid):
+    except OSError, Invalid:
         return False
 
 

@@ -123,7 +123,7 @@ class PlaceKeeper:
             own = await find_machines(
                 self._agent.folder, self._agent.address, self._batches.threads
             )
-        except (Invalid, Unavailable, OSError):
+        except Invalid, Unavailable, OSError:
             return offer
         machines, cores = count_machines(own)
         return replace(offer, machines=machines, cores=cores)

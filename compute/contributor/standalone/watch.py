@@ -32,7 +32,7 @@ from p2p_aios.ledger.learning.records import (
     round_key,
 )
 from p2p_aios.ledger.schedule import Due
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.node.work.worker_duties import (
     ExamineDuty,
     JobDuty,
@@ -161,7 +161,7 @@ class DutyWatch:
                     self.hurry()
                     async for notice in notices:
                         self._hear(notice.event)
-            except* (Invalid, Unavailable):
+            except* Invalid, Unavailable:
                 self.hurry()
             await trio.sleep(LOOK_S)
 
@@ -313,7 +313,7 @@ class DutyWatch:
             return False
         return not self._is_behind_gateway or envelope_of(job.order) is not None
 
-    async def prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
+    async def prove[Record](self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
         """One at a time, so that no proof overtakes another. Raises as `look`."""
         async with self._proving:
             with self._contact.patiently():

@@ -29,7 +29,7 @@ from p2p_aios.ledger.studies.records import (
     StudyRecord,
     step_key,
 )
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.sdk.storage.node_store import NodeStore, find_key
 from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.types.action import Action
@@ -246,7 +246,7 @@ async def has_grant(visit: NodeVisit, site: SiteHoldings, part: SitePart) -> boo
     return True
 
 
-async def _prove(visit: NodeVisit, table: Table[Record], key: bytes) -> Record:
+async def _prove[Record](visit: NodeVisit, table: Table[Record], key: bytes) -> Record:
     if (record := (await visit.watch.prove(table, key)).record) is None:
         raise Unavailable("answer_stale", "the node lacks a record of the study")
     return record

@@ -69,7 +69,7 @@ def _hash_file(path: Path, _stamp: tuple[int, ...]) -> Hash:
     return sha256(path.read_bytes())
 
 
-def _calculate(function: Callable[..., T], chunk: bytes, *arguments: Any) -> T:
+def _calculate[T](function: Callable[..., T], chunk: bytes, *arguments: Any) -> T:
     """Run on one thread of BLAS, because several would add in another order."""
     with _CALCULATING, _libraries().limit(limits=1):
         return function(RowChunk(pa.ipc.open_stream(chunk).read_all()), *arguments)

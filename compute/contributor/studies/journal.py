@@ -116,7 +116,7 @@ class StudyJournal:
             return decode_result(data).tables["comparison"]
         except FileNotFoundError:
             return None
-        except (LookupError, TypeError, ValueError):
+        except LookupError, TypeError, ValueError:
             raise state_lost("the site's comparison is damaged") from None
 
     def erase(self) -> None:
@@ -150,7 +150,7 @@ def _write(path: Path, entry: object) -> bytes:
     return content
 
 
-def _read(path: Path, kind: type[T], known: tuple[bytes, object] = (b"", None)) -> T | None:
+def _read[T](path: Path, kind: type[T], known: tuple[bytes, object] = (b"", None)) -> T | None:
     try:
         data = path.read_bytes()
     except FileNotFoundError:

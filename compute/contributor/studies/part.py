@@ -115,7 +115,7 @@ class SitePart:
                 return work()
         except FileNotFoundError:
             self._end(StopCause.FAILED, state_lost("the site has lost a file"))
-        except (StudyStopped, AiosError, OSError):
+        except StudyStopped, AiosError, OSError:
             raise
         except Exception as fault:  # noqa: BLE001  # boundary: its text may have a cell or total
             log.error("%s", "".join(traceback.format_tb(fault.__traceback__)))

@@ -221,7 +221,7 @@ class SiteRounds:
             is_later = checkpoint.state.rounds > self.checkpoint.state.rounds
             is_whole = [parcel.digest for parcel in parcels] == _list_handed(checkpoint)
             signed = sum(member.is_vouched_for(*call) for call in calls.items())
-        except (AttributeError, Invalid, OverflowError, RecursionError, TypeError, ValueError):
+        except AttributeError, Invalid, OverflowError, RecursionError, TypeError, ValueError:
             return None
         is_vouched = signed >= max(1, self.keys.quorum - 1)
         return HandedState(checkpoint, parcels) if is_later and is_whole and is_vouched else None

@@ -149,7 +149,7 @@ class OfferedSite:
                         study.wake()
                     async for notice in notices:
                         self._hear(notice.event)
-            except* (Invalid, Unavailable):
+            except* Invalid, Unavailable:
                 self._errand.wake()
             await trio.sleep(watch.LOOK_S)
 

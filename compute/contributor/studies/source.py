@@ -175,7 +175,7 @@ def _read_spool(spool: IO[bytes]) -> Iterator[pa.Table]:
             heads = [pa.field(name, pa.string(), metadata=marks.get(name)) for name in columns]
             arrays = [pa.array(cells, pa.string()) for cells in columns.values()]
             yield pa.table(arrays, schema=pa.schema(heads))
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             raise Invalid(
                 "data_malformed", "the dataset's rows are too long, or no table"
             ) from None

@@ -38,7 +38,7 @@ class TableInput:
         if (stamp := (stamp_place(self._origin.place),)) != self._stamp:
             try:
                 self._version = hash_version(self._origin)
-            except (OSError, Invalid):
+            except OSError, Invalid:
                 self._version = ZERO_HASH
             self._stamp = stamp
         return data is not None and data.version == self._version

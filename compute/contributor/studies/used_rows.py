@@ -196,7 +196,7 @@ class UsedRows:
             try:
                 data = zlib.decompress(path.read_bytes())
                 studies.append(schema.decode(PastStudy, data, len(data)))
-            except (Invalid, zlib.error):
+            except Invalid, zlib.error:
                 concerns.append(f"{path} is damaged, so the rows of an earlier study are unknown")
         return sorted(studies, key=lambda past: -past.number), concerns
 

@@ -33,7 +33,7 @@ class Blend:
 
 def scale(updates: Int32s, shares: Int64s) -> Int32s:
     """shares · updates, rounded to nearest; shares: as `Blend.shares`."""
-    scaled = np.multiply(updates, shares, dtype=np.int64) + SHARE_ONE // 2
+    scaled: Int64s = np.multiply(updates, shares, dtype=np.int64) + SHARE_ONE // 2
     return (scaled >> SHARE_BITS).astype(np.int32)
 
 

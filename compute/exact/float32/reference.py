@@ -6,7 +6,7 @@ It is several hundred times slower than the compiled kernels, which are tested a
 from collections.abc import Callable, Iterator, Sequence
 from functools import wraps
 from itertools import accumulate, pairwise
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -19,15 +19,12 @@ from compute.exact.quantize import Float32s, Int64s
 
 INSTRUCTIONS = "numpy"
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
-
-def _kernel(function: Callable[_P, _T]) -> Callable[_P, _T]:
+def _kernel[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Check the processor's modes first. An overflow shows in the result, and gives no warning."""
 
     @wraps(function)
-    def run(*arguments: _P.args, **named: _P.kwargs) -> _T:
+    def run(*arguments: P.args, **named: P.kwargs) -> T:
         check_modes()
         with np.errstate(all="ignore"):
             return function(*arguments, **named)
@@ -162,7 +159,7 @@ def attention_gradient(
     for own, seen, is_visible in _query_blocks(q, k, lengths, head_width, is_causal):
         weights, _ = scaled_softmax(matmul(q[own], k[seen].T), scale, is_visible)
         d_weights = matmul(g[own], v[seen].T)
-        d_scores = (d_weights - row_sums(d_weights * weights)) * weights * scale
+        d_scores: Any = (d_weights - row_sums(d_weights * weights)) * weights * scale
         add_product(dq[own], d_scores, k[seen])
         add_product(dk[seen], d_scores.T, q[own])
         add_product(dv[seen], weights.T, g[own])

@@ -18,7 +18,7 @@ def cast(x: Tensor, dtype: DTypeLike) -> Tensor:
     """
     dtype = np.dtype(dtype)
     if x.dtype.kind == "f" and dtype.kind in "iu":
-        limits = np.iinfo(dtype)
+        limits = np.iinfo(dtype.name)
         is_above = x >= float(limits.max + 1)
         within = np.asarray(np.maximum(x, float(limits.min)))
         np.copyto(within, 0, where=is_above | np.isnan(x))

@@ -1,14 +1,13 @@
 """Helps operators with the hidden first axis, so that no row sees another."""
 
 from collections.abc import Hashable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 
 from compute.exact.graph.form import NODE_VALUES_MAX, Tensor
 from compute.exact.graph.meter import Apart, check
 
-_Key = TypeVar("_Key", bound=Hashable)
 _ALL: Final = (slice(None),)
 
 
@@ -44,7 +43,7 @@ def for_all_rows(*xs: Tensor) -> list[Tensor]:
     return [x if len(x) == rows else np.broadcast_to(x, (rows, *x.shape[1:])) for x in xs]
 
 
-def agreed(keys: Sequence[_Key]) -> _Key:
+def agreed[Key: Hashable](keys: Sequence[Key]) -> Key:
     """Get what decides a shape or a charge, from one key for each row. Raises Apart."""
     if len(set(keys)) > 1:
         raise Apart(keys)

@@ -159,7 +159,7 @@ class Recorder:
         return _View(_empty(place.width).value, whole=place.node, first=place.first)
 
     def pick(self, x: Node, columns: Int64s) -> Node:
-        invariant(0 <= columns.min() <= columns.max() < _width(x), "x has these columns")
+        invariant(0 <= int(columns.min()) <= int(columns.max()) < _width(x), "x has these columns")
         y = _empty(len(columns))
         self._record(rows.pick, _Columns.of(y), _Columns.of(x), weights=columns.astype(np.int64))
         return y
@@ -242,7 +242,7 @@ class Recorder:
     def recur(self, x: Node, gates: Node, rule: DeltaRule, held: int) -> Node:
         self._check_state(held + rule.state_size)
         y = _empty(rule.heads * rule.value_width)
-        keys = 2 * (rule.key_heads.max() + 1) * rule.key_width
+        keys = 2 * (int(rule.key_heads.max()) + 1) * rule.key_width
         invariant((_width(x), _width(gates)) == (keys + _width(y), 2 * rule.heads), "the heads fit")
         self._record(
             recurrence.recur,

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -23,12 +23,10 @@ from compute.exact.transformer.layers import Tensors
 from compute.exact.transformer.planned import PlannedNetwork
 from compute.exact.transformer.vit import Vit
 
-_M = TypeVar("_M", Encoder, Decoder, ImageEncoder)
 
-
-def open_model(
-    kind: type[_M], sizes: Architecture | ImageArchitecture, tensors: Tensors, arithmetic: int
-) -> _M:
+def open_model[M: (Encoder, Decoder, ImageEncoder)](
+    kind: type[M], sizes: Architecture | ImageArchitecture, tensors: Tensors, arithmetic: int
+) -> M:
     """The sizes must be of this kind of model. arithmetic: the version.
 
     Raises Invalid(`pretrained_unsupported`) and Unavailable(`arithmetic_differs`).

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import prod
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import numpy as np
 
@@ -41,11 +41,11 @@ _T = TypeVar("_T", covariant=True)
 
 
 @dataclass(frozen=True, slots=True)
-class Weight(Generic[_T]):
+class Weight[T]:
     """What a network makes of some tensors when it loads."""
 
     number: int
-    read: Callable[["FrozenReader"], _T]
+    read: Callable[["FrozenReader"], T]
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -241,7 +241,8 @@ def restrict(logits: Float64s, allowed: NDArray[np.bool_]) -> Float64s:
 def log_probabilities(logits: Float64s, decimals: int) -> Float64s:
     """Of all tokens, at temperature 1."""
     gaps, unit = logits - logits.max(), 10**decimals
-    result: Float64s = np.rint((gaps - log(EXP.at(gaps).sum())) * unit) / unit + 0.0
+    total = EXP.at(gaps).sum(keepdims=True)
+    result: Float64s = np.rint((gaps - log(total)) * unit) / unit + 0.0
     return result
 
 

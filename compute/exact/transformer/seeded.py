@@ -13,13 +13,17 @@ from compute.exact.quantized.blocks import Blocks, BlockType
 def seeded_floats(name: str, shape: tuple[int, ...], bits: int = 24) -> Float32s:
     """Make floats with so many significant bits."""
     words = np.frombuffer(hashlib.shake_128(name.encode()).digest(4 * prod(shape)), "<i4")
-    values = (words >> 32 - bits) / (1 << bits - 1) / (4 if len(shape) == 2 else 0.5)
+    values: NDArray[np.float64] = (
+        (words >> 32 - bits) / (1 << bits - 1) / (4 if len(shape) == 2 else 0.5)
+    )
     return values.astype(np.float32).reshape(shape)
 
 
 def seeded_octets(name: str, shape: tuple[int, ...]) -> NDArray[np.int8]:
     """Make bytes of which half are extremes, so that an instruction that saturates shows."""
-    shorts = np.frombuffer(hashlib.shake_128(name.encode()).digest(2 * prod(shape)), "<i2")
+    shorts: NDArray[np.int16] = np.frombuffer(
+        hashlib.shake_128(name.encode()).digest(2 * prod(shape)), "<i2"
+    )
     return (shorts >> 7).clip(-128, 127).astype(np.int8).reshape(shape)
 
 

@@ -10,7 +10,7 @@ from fractions import Fraction
 from functools import lru_cache
 from hashlib import shake_128
 from itertools import pairwise
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import numpy as np
 
@@ -20,7 +20,6 @@ from compute.fitting.learner import draw_setting
 from p2p_aios.codec.limits import Range
 from p2p_aios.units import FIXED_ONE
 
-_T = TypeVar("_T")
 WARMUP_DIVISOR: Final = 10
 """The rate rises during the first tenth of the updates."""
 SCORED_BATCHES: Final = 2
@@ -111,7 +110,7 @@ def parse_fixed(number: str) -> int:
     return round(Fraction(number) * FIXED_ONE)
 
 
-def choose_setting(seed: int, draw: int, name: str, values: Sequence[_T]) -> _T:
+def choose_setting[T](seed: int, draw: int, name: str, values: Sequence[T]) -> T:
     """As `draw_setting`, but draw 0 gets the first value, which is the default."""
     return draw_setting(seed, draw, name, values) if draw else values[0]
 

@@ -69,7 +69,9 @@ def read_scores(scores: Tensor, kind: ScoreKind) -> Float64s:
     with np.errstate(all="ignore"):
         z = scores.astype(np.float64)
         if kind is ScoreKind.PROBABILITIES:
-            return z.clip(0, 1) + 0.0  # The sums of a forest can pass the ends by a rounding.
+            # The sums of a forest can pass the ends by a rounding.
+            clipped: Float64s = z.clip(0, 1) + 0.0
+            return clipped
         if kind is ScoreKind.SEPARATE_LOGITS:
             return doubles.sigmoid(z)
         if kind is ScoreKind.LOGITS:

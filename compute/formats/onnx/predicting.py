@@ -123,7 +123,7 @@ class GraphPredictTask(GraphTask):
         terms = self._model.terms
         return ResultCodec(terms.layout, self._model.document.classes, terms.result_bytes)
 
-    def _read_blocks(self, path: Path, options: ReadingOptions) -> Generator[RowBlock, None, None]:
+    def _read_blocks(self, path: Path, options: ReadingOptions) -> Generator[RowBlock]:
         yield from read_input(
             self.open_input(path, options, []), self._model.companions, BLOCK_ROWS
         )

@@ -156,7 +156,7 @@ def _side(length: object) -> int:
 def _colours(settings: Mapping[str, Any], key: str) -> np.ndarray:
     try:
         return np.broadcast_to(np.array(settings[key], np.float64), 3)[:, np.newaxis]
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise _malformed(f"{key} must be one number or three") from None
 
 

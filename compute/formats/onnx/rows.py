@@ -92,7 +92,7 @@ def cells_of_objects(document: GraphDocument, rows: Sequence[Json]) -> RowCells:
     try:
         for cells in columns:
             "".join(cells).encode()
-    except (TypeError, UnicodeError):
+    except TypeError, UnicodeError:
         raise malformed("a cell is no text") from None
     return columns
 

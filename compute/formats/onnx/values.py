@@ -83,7 +83,7 @@ def read_value(own: GraphInput, value: Any) -> Tensor:
             raise _unfit(own, describe_input(own))
         are_whole = own.sent_dtype.kind != "f" and all(isinstance(item, int) for item in items)
         numbers = np.array(items, np.int64 if are_whole else np.float64)
-    except (TypeError, UnicodeError, OverflowError):
+    except TypeError, UnicodeError, OverflowError:
         raise _unfit(own, describe_input(own)) from None
     x, is_unfit = narrow(numbers, own.sent_dtype)
     if is_unfit.any():

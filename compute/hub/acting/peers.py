@@ -49,7 +49,7 @@ class AgentAtUrl:
                 described = await client.describe(self.listed.name)
         try:
             self._skill, tool = _as_tool(described, self.listed)
-        except (LookupError, TypeError, ValueError, AttributeError):
+        except LookupError, TypeError, ValueError, AttributeError:
             raise ToolFailure("its hub describes the agent wrongly") from None
         return [tool]
 

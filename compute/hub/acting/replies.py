@@ -66,7 +66,7 @@ def _is_repeated(data: Any, lines: list[str]) -> bool:
 def _parse(line: str) -> Any:
     try:
         return json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return line
 
 

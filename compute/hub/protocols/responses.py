@@ -312,7 +312,7 @@ def _echo_functions(body: Json) -> list[Json]:
     functions = list(filter(is_function, body.get("tools", ())))
     try:
         json.dumps(functions, allow_nan=False)
-    except (ValueError, RecursionError):  # Tools that are dropped never fail a request.
+    except ValueError, RecursionError:  # Tools that are dropped never fail a request.
         return []
     return functions
 

@@ -9,7 +9,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from hashlib import sha256
 from math import prod
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import numpy as np
 
@@ -24,7 +24,6 @@ from compute.models.lora.recipe import HEAD, LoraRecipe
 from compute.pretrained.api import Pretrained
 from p2p_aios.errors import Invalid
 
-_S = TypeVar("_S")
 STATE_BYTES_MAX: Final = 512 << 20
 MODELS_MAX: Final = 32
 """Models whose outputs are kept."""
@@ -38,12 +37,12 @@ _CALL_WORK: Final = 1 << 20
 """What a row costs in a layer, however small both are."""
 
 
-class FrozenStates(Generic[_S]):
+class FrozenStates[S]:
     """The states of rows after the frozen layers, as far as memory is left for them."""
 
-    def __init__(self, calculate: Callable[[list[TokenRow]], list[_S]], tokens_max: int) -> None:
+    def __init__(self, calculate: Callable[[list[TokenRow]], list[S]], tokens_max: int) -> None:
         self._calculate, self._tokens_max = calculate, tokens_max
-        self._kept: dict[bytes, _S] = {}
+        self._kept: dict[bytes, S] = {}
         self._tokens = 0
 
     def make_room(self, rows: Sequence[TokenRow]) -> None:
@@ -51,7 +50,7 @@ class FrozenStates(Generic[_S]):
         if self._tokens >= self._tokens_max and self._kept.keys().isdisjoint(map(_key, rows)):
             self._kept, self._tokens = {}, 0
 
-    def of(self, rows: Sequence[TokenRow]) -> list[_S]:
+    def of(self, rows: Sequence[TokenRow]) -> list[S]:
         new = {key: row for row in rows if (key := _key(row)) not in self._kept}
         states = dict(zip(new, self._calculate([*new.values()]), strict=True)) if new else {}
         if self._tokens < self._tokens_max:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 
@@ -12,7 +12,6 @@ from compute.pretrained.config import malformed
 from compute.pretrained.special_tokens import FIM_END_ROLES, FIM_NAMES, list_end_names
 
 Metadata = Mapping[str, Any]
-_T = TypeVar("_T", str, int, bool)
 PREFIX: Final = "tokenizer.ggml."
 TOKEN_CHARS_MAX: Final = 4096
 NAMES_CHARS_MAX: Final = 1 << 18
@@ -79,9 +78,9 @@ def read_tokens(metadata: Metadata, vocabulary: int, usual_roles: Mapping[str, i
     return TokenList(names, numbers, types, roles, added, controls, stops)
 
 
-def read_value(metadata: Metadata, key: str, default: _T) -> _T:
+def read_value[T: (str, int, bool)](metadata: Metadata, key: str, default: T) -> T:
     """A value of the default's type."""
-    value: _T = metadata.get(key, default)
+    value: T = metadata.get(key, default)
     if type(value) is not type(default):
         raise malformed(f"its {key} is not {_KINDS[type(default)]}")
     return value

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -52,7 +52,6 @@ from p2p_aios.units import Address, Amount, Hash
 STOPPING_S: Final = 30.0
 """Time for a running batch to stop, and for the orders that it has sent to reach a block."""
 _LOCK_POLL_S: Final = 0.1
-_Work = TypeVar("_Work", JobView, TrainingJob)
 
 
 @dataclass(frozen=True, slots=True)
@@ -283,7 +282,9 @@ async def _needs_check(client: Client, journal: PartJournal, jobs: Sequence[JobV
     return any(job.state.is_open for job in now)
 
 
-async def _find_uncancelled(client: Client, key: KeyPair, ordered: Sequence[_Work]) -> list[_Work]:
+async def _find_uncancelled[Work: (JobView, TrainingJob)](
+    client: Client, key: KeyPair, ordered: Sequence[Work]
+) -> list[Work]:
     """Keep the work that goes on after the account's waiting transactions, which may cancel it."""
     if not any(map(goes_on, ordered)):
         return []
@@ -295,8 +296,8 @@ async def _find_uncancelled(client: Client, key: KeyPair, ordered: Sequence[_Wor
     return list(filter(goes_on, [await read_again(client, work) for work in ordered]))
 
 
-async def _cancel_gainful(
-    client: Client, key: KeyPair, ordered: Sequence[_Work], add_fee: Callable[[int], None]
+async def _cancel_gainful[Work: (JobView, TrainingJob)](
+    client: Client, key: KeyPair, ordered: Sequence[Work], add_fee: Callable[[int], None]
 ) -> None:
     """Cancel jobs or trainings, except those that would return no more than the fee."""
     for work in ordered:
@@ -311,11 +312,11 @@ async def _cancel_gainful(
     await _send_cancellations(client, key, tariff, due, approve_all, add_fee)
 
 
-async def _send_cancellations(
+async def _send_cancellations[Work: (JobView, TrainingJob)](
     client: Client,
     key: KeyPair,
     tariff: JobTariff,
-    due: Sequence[_Work],
+    due: Sequence[Work],
     approve: OnOrder,
     add_fee: Callable[[int], None],
 ) -> None:

@@ -1,7 +1,7 @@
 """Reads jobs, trainings, fees and balances from the chain, outside a run of the buyer."""
 
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -21,7 +21,6 @@ from p2p_aios.units import Address, Amount, Hash, format_amount
 
 POLL_S: Final = 0.5
 """The interval between blocks: a job cannot change faster."""
-_Work = TypeVar("_Work", JobView, TrainingJob)
 
 
 async def require_funds(client: Client, account: Address, cost: int, what: str) -> None:
@@ -69,14 +68,16 @@ async def find_open_trainings(client: Client, after: Hash | None) -> Sequence[Tr
     return await client.read(list_trainings, ListJobs(after))
 
 
-async def read_again(client: Client, work: _Work) -> _Work:
+async def read_again[Work: (JobView, TrainingJob)](client: Client, work: Work) -> Work:
     """Read the newest state of a job or a training."""
     if isinstance(work, JobView):
         return await client.job(work.id)
     return await client.read(get_training, GetJob(work.id))
 
 
-async def await_ends(client: Client, ordered: Sequence[_Work], timeout_s: float) -> Sequence[_Work]:
+async def await_ends[Work: (JobView, TrainingJob)](
+    client: Client, ordered: Sequence[Work], timeout_s: float
+) -> Sequence[Work]:
     """Read jobs or trainings again until all have ended, or the time is over."""
     deadline_s = trio.current_time() + timeout_s
     while True:

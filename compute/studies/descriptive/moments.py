@@ -67,7 +67,7 @@ class Moments:
 
 def pool_moments(parts: Sequence[Moments]) -> Moments:
     counts, sums, squares = zip(*((p.count, p.sum, p.squares) for p in parts), strict=True)
-    return Moments(sum(counts), sum(sums), sum(squares))
+    return Moments(sum(counts), sum(sums, Fraction()), sum(squares, Fraction()))
 
 
 def find_moments(column: str, grouping: Grouping = EVERYBODY) -> Asking[list[Moments]]:

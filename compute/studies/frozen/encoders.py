@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import numpy as np
 import pyarrow as pa
@@ -104,7 +104,6 @@ class FrozenTexts:
 
 
 FrozenEncoder = FrozenImages | FrozenTexts
-_Frozen = TypeVar("_Frozen", FrozenImages, FrozenTexts)
 
 
 def plan_images(base: Pretrained, feature: ImageFeature) -> FrozenImages:
@@ -131,7 +130,9 @@ def plan_texts(base: Pretrained, feature: TokenFeature) -> FrozenTexts:
     return FrozenTexts(feature, recipe, int(frozen[0]), int(head[0]))
 
 
-def with_arithmetic(encoder: _Frozen, arithmetic: int) -> _Frozen:
+def with_arithmetic[Frozen: (FrozenImages, FrozenTexts)](
+    encoder: Frozen, arithmetic: int
+) -> Frozen:
     """The same encoder in this version of the exact pass."""
     return replace(encoder, recipe=replace(encoder.recipe, arithmetic=arithmetic))
 
@@ -155,7 +156,7 @@ def _text_encoder(base: Pretrained, arithmetic: int) -> Encoder:
     return base.load(Encoder, arithmetic)
 
 
-def _check_planned(asked: _Frozen, planned: _Frozen) -> None:
+def _check_planned[Frozen: (FrozenImages, FrozenTexts)](asked: Frozen, planned: Frozen) -> None:
     require_arithmetic(asked.recipe.arithmetic)
     if asked != with_arithmetic(planned, asked.recipe.arithmetic):
         raise Invalid("recipe_misfit", f"the request does not fit {asked.feature.base.title}")

@@ -4,7 +4,7 @@ import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import Final, TypeVar
+from typing import Final
 
 import numpy as np
 import pyarrow as pa
@@ -26,14 +26,13 @@ LEFT_OUT: Final = {
     "image_unsupported": "of a kind that cannot be read",
 }
 
-T = TypeVar("T")
 RowEmbedder = Callable[[SiteRows], tuple[pa.Table, EmbeddedCells]]
 """Gives the usable rows, and what has become of all."""
 
 log = logging.getLogger(__name__)
 
 
-def on_embedded(embedder: RowEmbedder, asking: Asking[T]) -> Asking[T]:
+def on_embedded[T](embedder: RowEmbedder, asking: Asking[T]) -> Asking[T]:
     """Its questions get only the usable rows, and `EmbeddedCells` in their memo."""
     return relay(asking, lambda question: ask(OnEmbedded(question, embedder)))
 

@@ -6,7 +6,7 @@ An estimate can become known to others, so it must obey the rules as if the site
 from dataclasses import dataclass, field, replace
 from decimal import Decimal, localcontext
 from enum import Enum
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from compute.studies.algorithm import Asking, StudyFacts
 from compute.studies.course import DECIMALS
@@ -25,8 +25,6 @@ _EXACT: Final = Decimal("1e-14")
 """A robust variance that is so much smaller than the others' is zero, but for rounding."""
 _VARIANCE_MAX: Final = Decimal("1e60")
 """Between it and its inverse, squared weights keep their digits in fixed point."""
-
-T = TypeVar("T")
 
 
 class Omission(Enum):
@@ -91,7 +89,7 @@ class OwnFit:
         return judged
 
 
-def _answer_at_home(asking: Asking[T], rows: SiteRows) -> T:
+def _answer_at_home[T](asking: Asking[T], rows: SiteRows) -> T:
     try:
         question = next(asking)
         while True:

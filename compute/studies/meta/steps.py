@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal, localcontext
 from fractions import Fraction
-from typing import Final, TypeVar
+from typing import Final
 
 from compute.studies.algorithm import Asking, StudyFacts, in_slot
 from compute.studies.course import DECIMALS
@@ -29,8 +29,6 @@ _OMISSIONS: Final = tuple(Omission)
 _WEIGHT_BITS: Final = 1024
 _ESTIMATE_BITS: Final = 320
 """Half of the bits of either kind of value stand behind the point."""
-
-T = TypeVar("T")
 
 
 def pool_fits(
@@ -170,5 +168,5 @@ def _from_fixed(value: int, bits: int) -> Decimal:
     return Decimal(value) / (1 << bits // 2)
 
 
-def _split(values: Sequence[T], size: int) -> list[Sequence[T]]:
+def _split[T](values: Sequence[T], size: int) -> list[Sequence[T]]:
     return [values[start : start + size] for start in range(0, len(values), size)]

@@ -50,8 +50,8 @@ def _finish_fit(
     # Separation takes all weight off an isolated row, so only the first step shows it. The first
     # logistic weights are equal, but Poisson's follow the counts, of which one may well stand out.
     most = leverage.ISOLATED if family == "poisson" else leverage.LEVERAGE_MAX
-    fit: newton.NewtonFit
-    _, fit = yield from together(leverage.check_leverage(question, start.solver, most), fitting)
+    results = yield from together(leverage.check_leverage(question, start.solver, most), fitting)
+    fit: newton.NewtonFit = results[1]
     if family == "poisson":
         yield from leverage.check_leverage(replace(question, coefficients=fit.point), fit.solver)
     return fit

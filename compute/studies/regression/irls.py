@@ -100,7 +100,8 @@ class SumIrls:
         if is_poisson and self.coefficients is None:
             extras[0] = _saturated_likelihood(y)
         elif is_poisson:
-            extras = [np.nansum((residual**2 / weight).clip(0, 1e40)), (eta > self.eta_max).sum()]
+            beyond = int((eta > self.eta_max).sum())
+            extras = [np.nansum((residual**2 / weight).clip(0, 1e40)), beyond]
         sums = newton.pack_floats([-loss.sum(), *(residual @ x), *extras])
         x *= 0 if sums[0] else np.sqrt(weight)[:, None]
         return [*sums[:-2], *cross_products(x), *sums[-2:]]

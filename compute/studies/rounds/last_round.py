@@ -80,7 +80,7 @@ class LastRound:
             is_whole = 0 < last.number <= last.planned and last.parcel.pieces
             if is_genuine and is_whole and address_of(PublicKey(signer)) == site:
                 return last
-        except (AttributeError, Invalid, LookupError, RecursionError, TypeError, ValueError):
+        except AttributeError, Invalid, LookupError, RecursionError, TypeError, ValueError:
             pass
         raise Invalid("study_unreadable", "the site has not signed this as its last round")
 

@@ -39,5 +39,5 @@ def open_progress(sealed: bytes, secret: bytes) -> RoundProgress | None:
         finished, rounds, rows = json.loads(open_box(sealed, secret))
         metrics = ((int(at), str(phase), str(name), float(it)) for at, phase, name, it in rows)
         return RoundProgress(int(finished), int(rounds), tuple(metrics))
-    except (Invalid, OverflowError, RecursionError, TypeError, ValueError):
+    except Invalid, OverflowError, RecursionError, TypeError, ValueError:
         return None

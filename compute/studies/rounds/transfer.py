@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -18,8 +18,6 @@ from p2p_aios.units import Cid
 
 AT_ONCE: Final = 4
 """Transfers of one party. A node serves eight of each client address."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +76,7 @@ class RoundSlot:
         await trio.to_thread.run_sync(parcel.check, path)
 
 
-async def gather(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
+async def gather[T](calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
     """Run `AT_ONCE` of them at a time. Raises the first error, and no group."""
     results: dict[int, T] = {}
     waiting = iter(enumerate(calls))

@@ -196,7 +196,7 @@ def _mean_auc(estimates: Sequence[tuple[Decimal, Decimal] | None]) -> MetricInte
     known = [estimate for estimate in estimates if estimate]
     if not known or None in estimates:
         return HIDDEN
-    auc, error = (sum(values) / len(known) for values in zip(*known, strict=True))
+    auc, error = (sum(values, Decimal()) / len(known) for values in zip(*known, strict=True))
     ends = (auc, max(0, auc - Z_95 * error), min(1, auc + Z_95 * error))
     value, low, high = (float(round(end, 5)) for end in ends)
     return (value, low, high) if error else (value, None, None)

@@ -80,7 +80,9 @@ def find_values(
         asked = (name, texts, scope.person, size)
         total = yield from scope.count(len(texts) * size, _count_holders, *asked)
         held = zip(texts, total.reshape(-1, size), strict=True)
-        rows = {text: own.sum() for text, own in held if (own > 0).sum() >= study.rules.cell_min}
+        rows = {
+            text: int(own.sum()) for text, own in held if (own > 0).sum() >= study.rules.cell_min
+        }
     return summary_of(name, rows)
 
 

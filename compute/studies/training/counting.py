@@ -127,7 +127,7 @@ class CountInScope:
         return pack_array(self.runs, counts)
 
 
-def in_portions(asking: Asking[T]) -> Asking[T]:
+def in_portions[T](asking: Asking[T]) -> Asking[T]:
     """Spread questions that share a step over several, if they exceed `STEP_BYTES`."""
     return relay(asking, _ask_portions)
 

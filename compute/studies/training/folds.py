@@ -67,7 +67,8 @@ def scale_labels(site: SiteTable, features: FeaturesDocument) -> Float64s:
     labels = site.labels(label)
     if isinstance(label, NumberLabel):
         labels = (labels.clip(-1e100, 1e100) - float(label.center)) / float(label.scale)
-    return labels.clip(-LABEL_MAX, LABEL_MAX) + 0.0
+    clipped: Float64s = labels.clip(-LABEL_MAX, LABEL_MAX) + 0.0
+    return clipped
 
 
 def find_latest(

@@ -125,7 +125,8 @@ class GrowingForest:
         """Seeded numbers from 0 to below 1 for each column. All fits get the same."""
         stream = shake_128(f"trees {self._table.seed} {len(self._history)}".encode())
         words = np.frombuffer(stream.digest(4 * rows * len(self._bins)), "<u4")
-        return words.reshape(rows, -1) / (1 << 32)
+        drawn: Float64s = words.reshape(rows, -1) / (1 << 32)
+        return drawn
 
     def _choose_columns(self, nodes: Int64s, keys: Float64s, room: int) -> tuple[Int64s, Int64s]:
         """Fewer cells for each column, until all fit in the room. If that is not enough, fewer

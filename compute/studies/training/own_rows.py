@@ -74,5 +74,5 @@ def code_own_rows(
     return CodedRows(*site.once(code_site, features), weights, rule.folds(site)), held
 
 
-def _answer(asking: Asking[T], rows: SiteRows) -> T:
+def _answer[T](asking: Asking[T], rows: SiteRows) -> T:
     return answer_all(asking, lambda question: question.measure(rows))

@@ -35,12 +35,12 @@ class RowCoder(Protocol):
     def read(self, rows: SiteRows) -> CodedRows: ...
 
 
-def at_home(learner: Summing[T], *parts: CodedRows) -> T:
+def at_home[T](learner: Summing[T], *parts: CodedRows) -> T:
     """Run a learner on rows that are all here."""
     return answer_all(learner, lambda asked: sum(map(asked.add, parts[1:]), asked.add(parts[0])))
 
 
-def answer_all(asking: Generator[Any, Any, T], answer: Callable[[Any], object]) -> T:
+def answer_all[T](asking: Generator[Any, Any, T], answer: Callable[[Any], object]) -> T:
     total = None
     with decimal.localcontext(DECIMALS):
         while True:
@@ -52,7 +52,7 @@ def answer_all(asking: Generator[Any, Any, T], answer: Callable[[Any], object]) 
             total = answer(question)
 
 
-def across_sites(learner: Summing[T], coder: RowCoder) -> Asking[T]:
+def across_sites[T](learner: Summing[T], coder: RowCoder) -> Asking[T]:
     def answer(question: ArrayQuestion) -> Asking[Int64s]:
         return unpack_array(question.layout, (yield PackedQuestion(question, coder)))
 

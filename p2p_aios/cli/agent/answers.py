@@ -31,7 +31,7 @@ def call_fields(output: dict[str, Any]) -> dict[str, str]:
         calls = [
             show_call(call["name"], call["arguments"]) for call in output.get("tool_calls", ())
         ]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         calls = [show_value(output["tool_calls"])]
     return {f"tool_call_{number}": call for number, call in enumerate(calls, 1)}
 
@@ -39,7 +39,7 @@ def call_fields(output: dict[str, Any]) -> dict[str, str]:
 def odd_fields(odd_values: Sequence[Any]) -> dict[str, str]:
     try:
         told = "; ".join(f"{odd['feature']} is {_PROBLEMS[odd['problem']]}" for odd in odd_values)
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         told = show_value(odd_values)
     return {"odd_values": told} if told else {}
 

@@ -101,7 +101,8 @@ def ask_agent(
             more: dict[str, Any] = {"skill": skill, "writes_off": write_off}
             asked = arguments if image is None else await caller.read_image(name, image)
             with show_growing() as listeners:
-                answer = await caller.ask(name, text, asked, purse=find_purse, **more | listeners)
+                more |= listeners
+                answer = await caller.ask(name, text, asked, purse=find_purse, **more)
             answer = await caller.add_proofs(answer) if receipt else answer
             return answer, await _describe_threshold(caller, answer)
 
@@ -192,7 +193,7 @@ def _find_entry(text: str, hub: str | None) -> "AgentRecord | None":
 def _is_served_here(name: str) -> bool:
     try:
         return ask_hub(HUB_DEFAULT, lambda hub: hub.describe(name.lower())).get("agent") is None
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         return False
 
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from p2p_aios.ledger.api import AgentView
     from p2p_aios.sdk import Client
 
-_Result = TypeVar("_Result")
 HUB_DEFAULT: Final = "http://127.0.0.1:8700"
 PROBE_S_MAX: Final = 3
 AgentArgument = Annotated[
@@ -37,12 +36,12 @@ def hub_option(help: str, envvar: str | None = "AIOS_HUB") -> Any:
     return typer.Option(parser=parser, envvar=envvar, metavar="URL", help=help)
 
 
-def ask_hub(url: str, call: Callable[["HubClient"], Awaitable[_Result]]) -> _Result:
+def ask_hub[Result](url: str, call: Callable[["HubClient"], Awaitable[Result]]) -> Result:
     import trio
 
     from compute.sdk.hub_client import HubClient
 
-    async def run() -> _Result:
+    async def run() -> Result:
         async with HubClient(url, os.environ.get("AIOS_API_KEY")) as client:
             return await call(client)
 

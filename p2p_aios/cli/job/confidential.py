@@ -81,5 +81,5 @@ def _parse_share(text: str) -> float:
     above, slash, below = text.partition("/")
     try:
         return float(above) / float(below if slash else 1)
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         raise typer.BadParameter("--check must be a share such as 0.1 or 1/10") from None

@@ -108,7 +108,7 @@ async def _list_closed(client: Client, after: Hash | None, shown: set[Hash]) -> 
         history: JobCourses = await client.request(
             "job.history", JobCourses, before=before.hex() if before else None, by_batch=True
         )
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         jobs = await client.jobs(after, is_closed=True)
         _tell_next_page(jobs)
         groups = group_parts(jobs).items()

@@ -325,7 +325,8 @@ def _show_progress(
 
 
 def _tell_summary(summary: "BatchSummary", id: Hash | None) -> None:
-    told = asdict(summary) | {"batch": id.hex() if id else None}
+    told = asdict(summary)
+    told["batch"] = id.hex() if id else None
     for name in ("workers", "struck"):
         addresses = [*map(format_address, told[name])]
         told[name] = addresses if current().is_json else len(addresses)

@@ -87,7 +87,7 @@ class FitFlags:
         if self.base and len(texts) > 1:
             raise typer.BadParameter("a --base reads one column; name it with --text")
         reads_words = self.model not in ("trees", "linear")  # For these, it only keeps codes apart.
-        parsed = {
+        parsed: dict[str, Any] = {
             "text": texts[0] if len(texts) == 1 and reads_words else None,
             "ignore": tuple(self.ignore or ()),
             "hidden": parse_widths(self.hidden),
@@ -223,7 +223,7 @@ def _buy(
     try:
         with _show_events() as show:
             return ask(lambda client: training.run(client, key, terms, show))
-    except (AiosError, KeyboardInterrupt):
+    except AiosError, KeyboardInterrupt:
         cost = training.cost()
         warn(f"Paid so far: {format_amount(Amount(cost.paid + cost.fees))} AIOS, with fees.")
         if cost.locked:

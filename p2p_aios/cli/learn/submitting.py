@@ -243,7 +243,7 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool = Fal
 def _follow(id: Hash) -> None:
     try:
         ask(lambda client: tell_rounds(client, id))
-    except* (Unavailable, KeyboardInterrupt):
+    except* Unavailable, KeyboardInterrupt:
         warn(f"the task goes on without you: see `aios learn follow {id.hex()[:12]}`")
         raise
 

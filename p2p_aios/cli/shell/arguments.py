@@ -6,7 +6,7 @@ import stat
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from p2p_aios.types.membership import MemberRole
 
 KEY_DEFAULT: Final = "default"
-Given = ParamSpec("Given")
-T = TypeVar("T")
 
 
 def is_confirmed() -> bool:
@@ -35,7 +33,7 @@ def is_confirmed() -> bool:
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
-def checked(parse: Callable[Given, T]) -> Callable[Given, T]:
+def checked[**Given, T](parse: Callable[Given, T]) -> Callable[Given, T]:
     """`parse`, but with errors as usage errors. The original error is kept as the cause."""
 
     def convert(*given: Given.args, **named: Given.kwargs) -> T:

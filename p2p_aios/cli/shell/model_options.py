@@ -2,7 +2,7 @@
 
 import re
 from enum import IntEnum
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import typer
 
@@ -11,7 +11,6 @@ from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 
 _LAYERS: Final = re.compile(r"[0-9]{1,8}(, ?[0-9]{1,8})*")
-Choice = TypeVar("Choice", bound=IntEnum)
 
 KindOption = Annotated[
     str,
@@ -25,7 +24,7 @@ ActivationOption = Annotated[
 ]
 
 
-def parse_choice(kinds: type[Choice], text: str) -> Choice:
+def parse_choice[Choice: IntEnum](kinds: type[Choice], text: str) -> Choice:
     """Raises Invalid(`unknown_choice`)."""
     try:
         return kinds[text.upper()]

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import copy_context
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.errors import AiosError
@@ -12,8 +12,6 @@ from p2p_aios.system.names import has_address, with_names
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Client
-
-T = TypeVar("T")
 
 
 def named(text: str) -> str:
@@ -29,7 +27,7 @@ def named(text: str) -> str:
     return with_names(text)
 
 
-def ask_anywhere(question: Callable[["Client"], Awaitable[T]]) -> T:
+def ask_anywhere[T](question: Callable[["Client"], Awaitable[T]]) -> T:
     """As `ask`, but it may be called while Trio runs."""
     import trio
 

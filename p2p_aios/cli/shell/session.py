@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import typer
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from p2p_aios.sdk import Client, Trusted
 
 RPC_DEFAULT: Final = "http://127.0.0.1:8645"
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +194,7 @@ def current() -> Session:
     return _CURRENT.get(None) or open_session(None, False)
 
 
-def ask(
+def ask[T](
     question: Callable[["Client"], Awaitable[T]],
     rpc: str | None = None,
     checked: "Trusted | None" = None,

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from compute.verify.study import StudyVerification
     from p2p_aios.sdk import Client
 
-T = TypeVar("T")
 
 app = new_group("Repeat calculations of the chain, and compare the results.")
 app.command("answer")(verify_answer)
@@ -189,7 +188,7 @@ def _prove_study(study: Hash) -> Any:
     return _ask_checked(prove_study_again, study)
 
 
-def _ask_checked(prove: Callable[["Client", Any], Awaitable[T]], subject: object) -> T:
+def _ask_checked[T](prove: Callable[["Client", Any], Awaitable[T]], subject: object) -> T:
     return ask(lambda client: prove(client, subject), checked=current().read_trusted())
 
 

@@ -1,6 +1,6 @@
 """The records of the active and the adopted editions of chapters."""
 
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
@@ -26,16 +26,13 @@ class ActiveChapters:
         return tuple(dated.edition for dated in self.active)
 
 
-P = TypeVar("P")
-
-
 def active_version(state: State, chapter: str) -> int | None:
     """The version of a chapter that the chain follows. None if it follows none."""
     editions = state.require(ACTIVE).editions
     return next((edition.version for edition in editions if edition.chapter == chapter), None)
 
 
-def read_parameters(state: State, chapter: str, kind: type[P]) -> P:
+def read_parameters[P](state: State, chapter: str, kind: type[P]) -> P:
     """The parameters of a chapter's active edition. They were checked when it became active."""
     edition = next(each for each in state.require(ACTIVE).editions if each.chapter == chapter)
     return schema.decode(kind, edition.parameters) if edition.parameters else kind()

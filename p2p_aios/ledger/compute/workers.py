@@ -34,7 +34,7 @@ from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import CHAIN, VALIDATORS
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Table
 from p2p_aios.params import Params
 from p2p_aios.types.compute import (
     JobKind,
@@ -238,7 +238,7 @@ def _is_bound(state: State, worker: Worker) -> bool:
 def _keep_stated(state: State, address: Address, claims: WorkerClaims, terms: WorkerTerms) -> None:
     """Defaults are not stored, so a chain has no such records before the version that adds them."""
 
-    def keep(table: Table[Record], record: Record, default: Record) -> None:
+    def keep[Record](table: Table[Record], record: Record, default: Record) -> None:
         if record != default:
             state.put(table, address, record)
         elif state.get(table, address) is not None:

@@ -6,7 +6,7 @@ late or repeated actions of each site succeed, and change nothing in the study.
 """
 
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.errors import Invalid, Trait, Unavailable
@@ -37,7 +37,6 @@ FIRST_NOTES_MAX: Final = 8
 STEP_NOTES_MAX: Final = 2
 """With `rounds`, a site has so many notes and late actions at first, and so many for each step."""
 SiteAction = JoinStudy | AnswerStep | SignResult | StopStudy | LeaveNote
-_T = TypeVar("_T")
 
 
 def check_turn(state: State, chain_id: Hash, sender: Address, action: SiteAction) -> bool:
@@ -188,5 +187,5 @@ def _note(env: Environment, study: StudyRecord, place: int, note: LeaveNote) -> 
         env.state.put(STUDIES, study.id, study)
 
 
-def _with(values: tuple[_T, ...], place: int, value: _T) -> tuple[_T, ...]:
+def _with[T](values: tuple[T, ...], place: int, value: T) -> tuple[T, ...]:
     return (*values[:place], value, *values[place + 1 :])

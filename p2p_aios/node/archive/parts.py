@@ -67,7 +67,7 @@ def read_part(file: IO[bytes], part: ArchivePart) -> Iterator[ArchivedBlock]:
             try:
                 size = int.from_bytes(entries.read(_LENGTH_BYTES), "big")
                 entry = cbor.decode(entries.read(min(size, ENTRY_BYTES_MAX)), ENTRY_BYTES_MAX)
-            except (Invalid, EOFError, gzip.BadGzipFile, zlib.error):
+            except Invalid, EOFError, gzip.BadGzipFile, zlib.error:
                 entry = None
             match entry:
                 case (bytes(block), bytes(certificate)):

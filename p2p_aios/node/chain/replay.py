@@ -108,7 +108,7 @@ def replay_chain(
 
 def _stored_blocks(
     open_snapshot: Callable[[], Snapshot] | None, heights: range
-) -> Generator[_Original, None, None]:
+) -> Generator[_Original]:
     for height in heights:
         # A snapshot for each block: a long one would make the file of a running node grow.
         with require(open_snapshot, "only a store has blocks after the archive")() as stored:

@@ -88,7 +88,7 @@ def _handovers(snapshot: Snapshot, first: Epoch, epoch_blocks: int) -> Handovers
     while len(found) < HANDOVERS_TOGETHER_MAX and size < HANDOVERS_BYTES:
         try:
             found.append(prove_handover(snapshot, Epoch(first + len(found)), epoch_blocks))
-        except (Invalid, Unavailable):
+        except Invalid, Unavailable:
             if not found:
                 raise
             break

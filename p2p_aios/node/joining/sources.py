@@ -102,7 +102,7 @@ class SnapshotSources:
 
 
 @marking(Trait.UNPROVEN)
-def _decode(data: bytes, kinds: tuple[type[A], ...]) -> A:
+def _decode[A](data: bytes, kinds: tuple[type[A], ...]) -> A:
     """Raises Invalid(`answer_malformed`), and as `schema.decode`."""
     answer = schema.decode_as(SnapshotAnswer, data, SNAPSHOT_ANSWER_BYTES_MAX)
     if not isinstance(answer, kinds):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
-from typing import Annotated, BinaryIO, Final, TypeVar
+from typing import Annotated, BinaryIO, Final
 
 import trio
 
@@ -56,9 +56,6 @@ RELAYING_MAX: Final = 8
 """The largest number of items that are fetched for others at the same time."""
 PASSING_MAX: Final = 16
 """The largest number of relayed items whose rest is still to be asked for."""
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,7 +197,7 @@ def _answer_from(file: BinaryIO, request: GetBlob | HasBlob) -> bytes:
     return encode_response(BlobChunk(size, request.offset, file.read(CHUNK_BYTES_MAX)))
 
 
-def _remember(memory: dict[K, V], key: K, value: V, count_max: int) -> None:
+def _remember[K, V](memory: dict[K, V], key: K, value: V, count_max: int) -> None:
     memory[key] = value
     if len(memory) > count_max:
         del memory[next(iter(memory))]

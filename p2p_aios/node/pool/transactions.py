@@ -243,7 +243,7 @@ class TransactionPool:
         for id, transaction in list(self._hand_backs.items()):
             try:
                 check_admission(chain.rulebook, state, chain.params, chain.tip.height, transaction)
-            except (Invalid, Unavailable):
+            except Invalid, Unavailable:
                 self.mempool.remove(id)
             if not self.mempool.contains(id):
                 del self._hand_backs[id]

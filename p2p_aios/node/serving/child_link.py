@@ -286,7 +286,7 @@ class ChildLink:
                 with trio.move_on_after(WRITE_S_MAX) as patience:
                     try:
                         await self._stream.send_all(b"".join(map(_encode, frames)))
-                    except (trio.BrokenResourceError, trio.ClosedResourceError):
+                    except trio.BrokenResourceError, trio.ClosedResourceError:
                         scope.cancel()
                 if patience.cancelled_caught:
                     log.warning("the RPC process read nothing for %d s", WRITE_S_MAX)

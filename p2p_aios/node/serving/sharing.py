@@ -6,20 +6,17 @@ together, and equal ones only once. So the number of clients hardly changes the 
 
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import islice
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import trio
 
 from p2p_aios.errors import AiosError, Trait, Unavailable
 
-K = TypeVar("K")
-R = TypeVar("R")
-
 WAITING_MAX: Final = 8192
 """Largest number of waiting questions."""
 
 
-class _Wanted(Generic[R]):
+class _Wanted[R]:
     """A question for which at least one client waits."""
 
     def __init__(self) -> None:
@@ -27,7 +24,7 @@ class _Wanted(Generic[R]):
         self.result: R | AiosError
 
 
-class SharedQuestion(Generic[K, R]):
+class SharedQuestion[K, R]:
     """Questions of one kind. The key says what is asked for."""
 
     def __init__(

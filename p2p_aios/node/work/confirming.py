@@ -7,7 +7,7 @@ audit of honest work costs nothing more.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -25,8 +25,6 @@ FRESH_PROCESSES: Final = 3
 """One is always asked. The others are left out if the vote could come too late with them."""
 SPARE_TIMES: Final = 4
 """A further repeat begins only while so many times the duration of the last one are left."""
-
-A = TypeVar("A", bound=WorkAnswer)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +54,7 @@ async def confirm(tools: Tools, conviction: Conviction, deadline: Height) -> Non
         raise Invalid("result_unrepeatable", why)
 
 
-async def ask_if_fit(
+async def ask_if_fit[A: WorkAnswer](
     tools: Tools, request: WorkRequest, expected: type[A], inputs: Inputs, time_s: float = CALL_S
 ) -> Answered[A] | None:
     """As `Calculator.ask`, but None if the inputs do not fit, so that nobody has a result."""

@@ -259,7 +259,7 @@ class Gateway:
                 await pending.event.wait()
                 return _open_reply(pending.reply)
             raise Unavailable("compute_timeout", f"the gateway was silent for {timeout_s:.1f} s")
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             raise _down() from None
         finally:
             self._in_flight -= 1

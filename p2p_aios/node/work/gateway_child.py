@@ -151,5 +151,5 @@ async def write_frames(process: trio.Process, queued: "trio.MemoryReceiveChannel
         async for frame in queued:
             try:
                 await process.stdin.send_all(frame)
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 return

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from dataclasses import astuple, dataclass
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from p2p_aios.ledger.jury import Jury, answer_seal, jury_weights
 from p2p_aios.ledger.state import State
@@ -26,11 +26,8 @@ class JuryCase(Protocol):
     def jury(self) -> Jury: ...
 
 
-C = TypeVar("C", bound=JuryCase)
-
-
 @dataclass(frozen=True, slots=True)
-class JuryWork(Generic[C]):
+class JuryWork[C: JuryCase]:
     """For one kind of case. A duty has one field: the id of its case."""
 
     source: Source[C]
@@ -75,5 +72,5 @@ class JuryWork(Generic[C]):
         return id, finding, seal_salt(tools.key, tools.chain.chain_id, id)
 
 
-def _is_member(seen: Seen[C]) -> bool:
+def _is_member[C: JuryCase](seen: Seen[C]) -> bool:
     return seen.validator in jury_weights(State(seen.state), seen.record.jury)

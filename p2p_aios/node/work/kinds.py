@@ -21,7 +21,7 @@ ones are `node.program.WORK`):
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, fields
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.crypto.keys import KeyPair, format_address
@@ -45,12 +45,8 @@ from p2p_aios.units import Address, Hash
 RESULTS_MAX: Final = 1024
 """Number of results to keep. A lost one is calculated again."""
 
-Subject = TypeVar("Subject")
-Result = TypeVar("Result")
-R = TypeVar("R")
 
-
-class SealedResults(Generic[Subject, Result]):
+class SealedResults[Subject, Result]:
     """Results by what they are about, in memory."""
 
     def __init__(self) -> None:
@@ -79,11 +75,8 @@ class Duty(Protocol):
         ...
 
 
-D = TypeVar("D", bound=Duty)
-
-
 @dataclass(frozen=True, slots=True, eq=False)
-class Source(Generic[R]):
+class Source[R]:
     """Records of the state that may ask for work. Kinds that look at one table share its source."""
 
     table: Table[R]
@@ -95,7 +88,7 @@ class Source(Generic[R]):
 
 
 @dataclass(frozen=True, slots=True)
-class Seen(Generic[R]):
+class Seen[R]:
     """A record that may ask for work."""
 
     record: R
@@ -170,7 +163,7 @@ def make_tools(
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class DutyKind(Generic[D, R]):
+class DutyKind[D: Duty, R]:
     """One kind of duty."""
 
     duty: type[D]

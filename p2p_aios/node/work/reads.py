@@ -75,7 +75,7 @@ async def _try(tools: Tools, read: ReadTarget, number: int, missing: set[int]) -
         cid, holder = fragment_cid(row[target.column]), [read.provider]
         await tools.blobs.pull(cid, FRAGMENT_BYTES, 1, holder)
         missing.discard(number)
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         pass
 
 

@@ -58,7 +58,7 @@ def _fit(array: pa.ChunkedArray, wanted: pa.DataType, name: str) -> pa.ChunkedAr
             _check_range(fitted.cast(pa.int32()), _DAYS)
         elif pa.types.is_time(wanted):
             _check_range(fitted.cast(pa.int64()), _CLOCK)
-    except (pa.ArrowInvalid, pa.ArrowNotImplementedError):
+    except pa.ArrowInvalid, pa.ArrowNotImplementedError:
         raise unfit(name) from None
     return fitted
 

@@ -99,7 +99,7 @@ class SqliteLink:
                 "time, switch the database to `PRAGMA journal_mode = WAL`",
             )
 
-    def _read(self, sql: str, columns: Sequence[DataColumn]) -> Generator[pa.Table, None, None]:
+    def _read(self, sql: str, columns: Sequence[DataColumn]) -> Generator[pa.Table]:
         try:
             with self._lock, self._control.cursor() as cursor:
                 options = {"adbc.sqlite.query.batch_rows": str(BATCH_ROWS)}

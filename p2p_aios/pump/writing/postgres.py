@@ -77,7 +77,7 @@ class PostgresTarget(PostgresSession):
     def count_rows(self, name: str) -> int | None:
         rows: int | None = None
         with self.attempt():
-            rows = self.ask(f"SELECT count(*) FROM {name}")[0][0]
+            rows = int(self.ask(f"SELECT count(*) FROM {name}")[0][0])
         return rows
 
     def foreign_keys(self) -> list[tuple[str, str]]:

@@ -10,7 +10,7 @@ decoded without checks, and only as far as necessary.
 from collections.abc import Container, Iterator
 from functools import cached_property
 from operator import itemgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from p2p_aios.codec import cbor, trusted
 from p2p_aios.codec.finding import finder
@@ -24,8 +24,6 @@ from p2p_aios.types.history import BLOCK_EVENTS_FIRST, HistoryEntry, HistoryPlac
 from p2p_aios.types.receipt import SUCCESS, Receipt
 from p2p_aios.types.transaction import Transaction, TransactionBody, encoded_sender
 from p2p_aios.units import Address, Amount, Hash, Height
-
-T = TypeVar("T")
 
 
 class StoredBlock:
@@ -169,7 +167,7 @@ def _decode(data: bytes) -> Any:
     return cbor.decode_lenient(data, len(data))
 
 
-def _read(kind: type[T], plain: Any) -> T:
+def _read[T](kind: type[T], plain: Any) -> T:
     annotation: Any = kind
     read = trusted.passage(annotation).from_plain
     value: T = plain if read is None else read(plain)

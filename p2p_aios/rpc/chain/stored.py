@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, Final, Generic, TypeVar, cast
+from typing import BinaryIO, Final, TypeVar, cast
 
 import trio
 
@@ -59,7 +59,6 @@ transactions ask for the latest ones."""
 P = TypeVar("P")
 V = TypeVar("V")
 Proof = TypeVar("Proof", FinalityProof, StateProof)
-K = TypeVar("K")
 
 
 class StoredBackend:
@@ -348,12 +347,12 @@ def _read_genesis(snapshot: Callable[[], Snapshot]) -> Genesis:
 
 
 @dataclass(slots=True)
-class _Reading(Generic[V]):
+class _Reading[V]:
     turn: trio.Lock = field(default_factory=trio.Lock)
     value: V | None = None
 
 
-class SharedReads(Generic[K, V]):
+class SharedReads[K, V]:
     """Keeps the last results of `read`, for things that never change."""
 
     def __init__(self, read: Callable[[K], V | None], count_max: int) -> None:

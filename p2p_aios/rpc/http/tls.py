@@ -78,7 +78,7 @@ class ServerCertificate:
                 own = leaf.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
                 names += own.get_values_for_type(x509.DNSName)
                 names += own.get_values_for_type(x509.IPAddress)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise _unusable(self._certificate, "it is no X.509 certificate in PEM") from None
         self._context, self._names = context, {str(name).lower() for name in names}
         self.expires = leaf.not_valid_after_utc

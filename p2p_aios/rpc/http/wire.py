@@ -81,7 +81,7 @@ class Wire:
                     with trio.fail_after(WRITE_S_MAX):
                         await self._stream.send_all(data[start : start + WRITE_BYTES_MAX])
                 return
-            except (trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError:
                 self._scope.cancel()
             except trio.Cancelled:
                 # Half a frame may have been sent. The client could not understand anything after

@@ -17,7 +17,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import MISSING, dataclass, field, fields, make_dataclass, replace
 from functools import cache
 from pathlib import Path
-from typing import Annotated, Any, Final, Protocol, TypeVar, cast
+from typing import Annotated, Any, Final, Protocol, cast
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, Since, record_fields
@@ -34,9 +34,6 @@ from p2p_aios.system.job_disk import JobDisk
 from p2p_aios.types.batch_api import SpendingKeys
 from p2p_aios.types.node_jobs import JobAnswer, JobQuestion
 from p2p_aios.units import Hash, Height
-
-P = TypeVar("P")
-V = TypeVar("V")
 
 
 class JobService(Protocol):
@@ -145,7 +142,7 @@ class Method:
         return result if self.result is JSON else schema.to_json(result, self.result, version)
 
 
-def method(
+def method[P](
     name: str,
     parameters: type[P],
     result: Any,
@@ -176,7 +173,7 @@ def method(
     return build
 
 
-def read_parameters(kind: type[P], value: Any) -> P:
+def read_parameters[P](kind: type[P], value: Any) -> P:
     """Read parameters by name (an object) or by position (an array). They may be missing.
 
     Raises Invalid: `params_invalid`, or the code of a malformed address, CID or amount.
@@ -242,7 +239,7 @@ def _signature(known: dict[str, Any]) -> str:
     return ", ".join(shown) or "none"
 
 
-def answer_query(query: Query[P, V]) -> Method:
+def answer_query[P, V](query: Query[P, V]) -> Method:
     """The method that answers a query. It has the parameters of the query, and `height`."""
 
     names = [field.name for field in fields(cast(type, query.parameters))]

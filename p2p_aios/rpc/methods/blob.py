@@ -39,7 +39,7 @@ async def put_blob(service: Service, asked: PutBlob) -> Cid:
     """Store base64 data. Returns its CID."""
     try:
         data = base64.b64decode(asked.data.encode("ascii"), validate=True)
-    except (binascii.Error, UnicodeEncodeError):
+    except binascii.Error, UnicodeEncodeError:
         raise Invalid(
             "base64_malformed", "data must be base64 with padding (RFC 4648 §4)"
         ) from None

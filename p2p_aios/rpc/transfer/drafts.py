@@ -6,7 +6,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, Final, TypeVar
+from typing import BinaryIO, Final
 
 import trio
 
@@ -18,8 +18,6 @@ from p2p_aios.units import Cid
 
 WRITE_BYTES: Final = 1 << 20
 """Number of bytes that are collected in memory before a worker thread writes them."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +98,6 @@ class _Writing:
                 self._file.close()
 
 
-async def _on_disk(work: Callable[..., T], *arguments: object) -> T:
+async def _on_disk[T](work: Callable[..., T], *arguments: object) -> T:
     with attempting("storage_failed", "write the upload"):
         return await trio.to_thread.run_sync(work, *arguments)

@@ -80,7 +80,7 @@ async def hide_blob(service: Service, cid: Cid) -> None:
     await backend.withdraw_blob(cid)
 
 
-async def _read_pieces(file: BinaryIO) -> AsyncGenerator[bytes, None]:
+async def _read_pieces(file: BinaryIO) -> AsyncGenerator[bytes]:
     while piece := await trio.to_thread.run_sync(file.read, WRITE_BYTES):
         yield piece
 
@@ -106,7 +106,7 @@ async def open_draft_folder(disk: JobDisk, size: int) -> AsyncIterator[Path]:
             shutil.rmtree(folder, ignore_errors=True)
 
 
-async def _receive(request: Request) -> AsyncGenerator[bytes, None]:
+async def _receive(request: Request) -> AsyncGenerator[bytes]:
     async with aclosing(request.stream()) as stream:
         while True:
             with trio.move_on_after(SILENCE_S_MAX) as waiting:

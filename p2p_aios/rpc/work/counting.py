@@ -5,7 +5,7 @@ of a missed deadline: a job is missed in the first block after it.
 """
 
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from p2p_aios.errors import require
 from p2p_aios.ledger.compute.parts import envelope_of, part_of
@@ -70,8 +70,6 @@ _OF_WORKERS: Final = (
 _COUNTED: Final = frozenset(
     (JobSubmitted, *_OF_JOBS, *_OF_DISPUTES, *_OF_TRAININGS, *_OF_ROUNDS, *_OF_WORKERS)
 )
-
-Sums = TypeVar("Sums", WorkerTotals, BatchTotals, BatchShare)
 
 
 class WorkCounter:
@@ -317,7 +315,9 @@ def _note_check(job: JobCourse, **changes: Any) -> JobCourse:
     return job if own is None else replace(job, confidential=replace(own, **changes))
 
 
-def _plus(sums: Sums, amounts: dict[str, int]) -> Sums:
+def _plus[Sums: (WorkerTotals, BatchTotals, BatchShare)](
+    sums: Sums, amounts: dict[str, int]
+) -> Sums:
     """Sums stay in range: the same coins can be earned again and again, and a bond can come back
     that was locked before the counted blocks."""
     added: dict[str, Any] = {

@@ -61,7 +61,7 @@ class AbiMethod:
         for (name, kind), value in zip(self.parameters.items(), values, strict=False):
             try:
                 data += _encode(kind, value)
-            except (TypeError, ValueError, OverflowError):
+            except TypeError, ValueError, OverflowError:
                 raise Invalid("arguments_wrong", f"`{name}` of {self} is no {kind}") from None
         if len(data) > DATA_BYTES_MAX:
             why = f"the arguments have {len(data):,} bytes, but the limit is {DATA_BYTES_MAX:,}"
@@ -129,7 +129,7 @@ def decode_fields(fields: AbiFields, data: bytes) -> dict[str, Any] | None:
     cursor = Cursor(data)
     try:
         values = {name: _decode(kind, cursor) for name, kind in fields.items()}
-    except (Invalid, ValueError):
+    except Invalid, ValueError:
         return None
     return values if cursor.is_done else None
 

@@ -101,7 +101,7 @@ async def check_card(order: CheckingOrder) -> CardReading:
             if commitment_of(order.salt, content_digest(dataset)) != record.content:
                 return OTHER_DATA
             return await _count(dataset, published, ReadingTrail(read, order.seed))
-        except (Invalid, Corrupt):
+        except Invalid, Corrupt:
             return OTHER_DATA
 
 

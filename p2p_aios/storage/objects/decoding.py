@@ -9,7 +9,7 @@ from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid
 from p2p_aios.storage.objects.encoding import segment_bytes
 from p2p_aios.storage.objects.erasure import ErasureCode
-from p2p_aios.storage.objects.keys import OwnerKeys, decrypt_in_place
+from p2p_aios.storage.objects.keys import OwnerKeys, decrypt
 from p2p_aios.storage.objects.records import SEGMENT_BYTES_MAX, Label, Manifest
 from p2p_aios.types.possession import FRAGMENT_BYTES, Column, column_of
 from p2p_aios.types.storage import MAP_BYTES_MAX, FragmentMap
@@ -55,7 +55,7 @@ class ObjectDecoder:
         self.map = map_
         self._code = ErasureCode(map_.needed, len(map_.rows[0]))
         self.segment_bytes = segment_bytes(map_.needed)
-        text = bytes(decrypt_in_place(key, self._code.decode(last)[: map_.last_bytes]))
+        text = decrypt(key, self._code.decode(last)[: map_.last_bytes])
         self.manifest = schema.decode(Manifest, text, SEGMENT_BYTES_MAX)
         held = len(self.manifest.keys) * self.segment_bytes + len(self.manifest.rest)
         if len(map_.rows) != len(self.manifest.keys) + 1 or held < self.manifest.size:
@@ -83,13 +83,13 @@ class ObjectDecoder:
     def decode(self, segment: int, fragments: Fragments, room: memoryview) -> memoryview:
         """The content of a segment, from at least `needed` of its fragments.
 
-        room: for `needed` fragments. The result is valid until the room is used again.
+        room: for `needed` fragments.
 
         Raises Invalid: `fragments_unequal`, `object_locked`.
         """
         if segment == len(self.manifest.keys):
             return memoryview(self.manifest.rest)
-        return decrypt_in_place(self.manifest.keys[segment], self._code.decode(fragments, room))
+        return memoryview(decrypt(self.manifest.keys[segment], self._code.decode(fragments, room)))
 
 
 def columns_of(map_: FragmentMap) -> tuple[Column, ...]:

@@ -10,7 +10,7 @@ from p2p_aios.codec.cid import DAG_CBOR, cid_of, fragment_cid
 from p2p_aios.crypto.leaves import leaf_root
 from p2p_aios.errors import Invalid
 from p2p_aios.storage.objects.erasure import ErasureCode, divide, reserve_fragments
-from p2p_aios.storage.objects.keys import TAG_BYTES, OwnerKeys, commitment_of, encrypt_in_place
+from p2p_aios.storage.objects.keys import TAG_BYTES, OwnerKeys, commitment_of, encrypt
 from p2p_aios.storage.objects.records import Label, Manifest, PackedFile
 from p2p_aios.types.possession import FRAGMENT_BYTES
 from p2p_aios.types.storage import FragmentMap
@@ -142,7 +142,7 @@ class ObjectEncoder:
         key = self._owner.content_key(hashlib.sha256(self._data[:size]).digest(), self._renewal)
         self._keys += key
         self._filled, end = 0, size + TAG_BYTES
-        encrypt_in_place(key, self._data[:end])
+        self._data[:end] = encrypt(key, self._data[:size])
         padding = -end % self._code.needed
         self._data[end : end + padding] = bytes(padding)
         parts = divide(self._data[: end + padding], self._code.needed)

@@ -69,32 +69,17 @@ def commitment_of(salt: bytes, content: bytes) -> Hash:
     return Hash(hashlib.sha256(b"aios/content/v1" + salt + content).digest())
 
 
-def encrypt(key: bytes, text: bytes) -> bytes:
+def encrypt(key: bytes, text: bytes | memoryview) -> bytes:
     """Encrypt the only text of this key."""
     return ChaCha20Poly1305(key).encrypt(_NONCE, text, None)
 
 
-def decrypt(key: bytes, ciphertext: bytes) -> bytes:
+def decrypt(key: bytes, ciphertext: bytes | memoryview) -> bytes:
     """Raises Invalid(`object_locked`) if it was not encrypted with this key."""
     try:
         return ChaCha20Poly1305(key).decrypt(_NONCE, ciphertext, None)
     except InvalidTag:
         raise _locked() from None
-
-
-def encrypt_in_place(key: bytes, room: memoryview) -> None:
-    """As `encrypt`, without a copy. room: the text, and then `TAG_BYTES` free bytes."""
-    ChaCha20Poly1305(key).encrypt_into(_NONCE, room[:-TAG_BYTES], None, room)
-
-
-def decrypt_in_place(key: bytes, ciphertext: memoryview) -> memoryview:
-    """As `decrypt`, without a copy. Returns the part of `ciphertext` that now has the text."""
-    text = ciphertext[:-TAG_BYTES]
-    try:
-        ChaCha20Poly1305(key).decrypt_into(_NONCE, ciphertext, None, text)
-    except InvalidTag:
-        raise _locked() from None
-    return text
 
 
 def encrypt_for_readers(key: bytes, purpose: bytes, text: bytes) -> bytes:

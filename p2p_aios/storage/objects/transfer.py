@@ -298,7 +298,7 @@ async def open_object(store: FragmentStore, map_: FragmentMap, key: bytes) -> St
     return StoredObject(store, ObjectDecoder(map_, key, last), key)
 
 
-async def gather(fetch: FetchFragment[T], names: Sequence[T], needed: int) -> Fragments:
+async def gather[T](fetch: FetchFragment[T], names: Sequence[T], needed: int) -> Fragments:
     """Fetch `needed` fragments of a segment, those that come first.
 
     Others are fetched instead of those that are lost or take much longer than the first one.

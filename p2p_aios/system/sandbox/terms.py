@@ -38,7 +38,7 @@ def read_answer(data: bytes) -> Any:
 def _parse(data: bytes) -> Any:
     try:
         return json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -5,7 +5,7 @@ There are ten honest contributors. A share γ of the rows is divided at random, 
 
 from collections.abc import Callable, Mapping, Sequence
 from statistics import fmean
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from testnet.lab.attack.results import Results
 from testnet.lab.attack.tables import accuracy_tile, heads_of, ratio_error
@@ -18,7 +18,6 @@ HOSTILE: Final = (1, 2, 3, 4)
 SHARES: Final = (1.0, 0.66, 0.33, 0.0)
 """γ, from equal parts to one or two classes for each contributor."""
 SEEDS: Final = 3
-Found = TypeVar("Found")
 GridPlace = tuple[str, float, int]
 """Rule, γ and number of attackers."""
 GRID_ATTACKS: Final = ("sign-flip", "label-flip", "alie-optimal", "ipm-optimal", "mimic")
@@ -93,7 +92,7 @@ def _income_of(cell: dict[str, Any]) -> Tile:
     return income_tile(cell["income"], cell["income_error"])
 
 
-def _by_cell(results: Mapping[Trial, Found]) -> dict[GridPlace, dict[str, list[Found]]]:
+def _by_cell[Found](results: Mapping[Trial, Found]) -> dict[GridPlace, dict[str, list[Found]]]:
     """The results of all seeds, by attack."""
     groups: dict[GridPlace, dict[str, list[Found]]] = {}
     for trial, result in results.items():

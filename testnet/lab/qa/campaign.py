@@ -81,7 +81,7 @@ def run_campaign(campaign: Campaign, tell: Callable[[str], None]) -> list[TrialF
             machine = describe_machine() | {"day": str(date.today())}
             try:
                 kept[trial] = _run(order, f"{number}/{len(due)} {trial}", tell)
-            except (KeyboardInterrupt, Unavailable):
+            except KeyboardInterrupt, Unavailable:
                 if interim := _read_interim(order):
                     interim.machine = machine
                     _write_report(out, _in_order(kept | {trial: interim}))

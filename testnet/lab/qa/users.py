@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -22,7 +22,6 @@ from testnet.lab.qa.topology import VirtualHost
 
 COMMAND_S_MAX: Final = 2 * PATIENCE_S
 ERROR_CHARS: Final = 400
-T = TypeVar("T")
 
 
 class HostUser:
@@ -107,7 +106,7 @@ async def _run_at_terminal(
         return subprocess.CompletedProcess(words, await child.wait(), shown, b"")
 
 
-async def side_by_side(users: Iterable[T], act: Callable[[T], Awaitable[object]]) -> None:
+async def side_by_side[T](users: Iterable[T], act: Callable[[T], Awaitable[object]]) -> None:
     async with trio.open_nursery() as nursery:
         for user in users:
             nursery.start_soon(act, user)

@@ -1,7 +1,6 @@
 """What could give other tokens in the next process is refused, or has no result."""
 
 import json
-import sys
 from itertools import product
 
 import minijinja
@@ -135,11 +134,8 @@ def test_a_value_that_is_too_deep_to_print_gives_no_result(chat):  # noqa: F811
     )
     source = nested + "{{ (messages[0].get(1, n.v) | string).count('[') }}"
     task = forge(chat, "tokenizer_config.json", chat_template=source)
-    if sys.version_info < (3, 12):
-        check_nobody_answers(task, CHAT, "it crashed")
-    else:
-        plain = forge(chat, "tokenizer_config.json", chat_template="400")
-        assert answer(task, [CHAT]) == answer(plain, [CHAT])
+    plain = forge(chat, "tokenizer_config.json", chat_template="400")
+    assert answer(task, [CHAT]) == answer(plain, [CHAT])
 
 
 def test_a_pattern_without_memory_is_no_fault_of_the_row(chat):  # noqa: F811

@@ -1,6 +1,6 @@
 """What people see of files and of who stores them."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from p2p_aios.ledger.query import NoParameters, Query
 from p2p_aios.ledger.storage.queries import (
@@ -17,10 +17,8 @@ from p2p_aios.types.storage import EndStorage
 from tests.ledger.storage.columns import PROVIDERS_HERE, Cloud
 from tests.ledger.world import ALICE, BOB, PARAMS, World
 
-V = TypeVar("V")
 
-
-def read(cloud: Cloud, query: Query[Any, V], asked: Any) -> V:
+def read[V](cloud: Cloud, query: Query[Any, V], asked: Any) -> V:
     found = query.answer(cloud.world.state, PARAMS, asked)
     assert found is not None
     return found

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import cache, wraps
 from hashlib import sha256
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeAlias, TypeVar, cast
+from typing import Annotated, Any, Final, TypeAlias, cast
 
 from numba import types
 from numba.extending import intrinsic, register_jitable
@@ -30,10 +30,8 @@ _NUMBERS: Final = {int: types.int64, float: types.float64, bool: types.boolean}
 _OPTIONS: Final = {"_nrt": False, "no_cfunc_wrapper": True}
 """Kernels allocate nothing, so their views need no counting of references."""
 
-_F = TypeVar("_F", bound=Callable[..., Any])
 
-
-def kernel(function: _F, sources: bytes = b"", **annotations: Any) -> _F:
+def kernel[F: Callable[..., Any]](function: F, sources: bytes = b"", **annotations: Any) -> F:
     """For a function that Python calls. The first call compiles it for its annotated types.
 
     sources: as `hash_sources` gives, if it uses files outside this folder.
@@ -59,17 +57,17 @@ def kernel(function: _F, sources: bytes = b"", **annotations: Any) -> _F:
                     is_ready = True
         return dispatcher(*arguments)
 
-    return cast(_F, run)
+    return cast(F, run)
 
 
-def subroutine(function: _F) -> _F:
+def subroutine[F: Callable[..., Any]](function: F) -> F:
     """For a function that only compiled code calls."""
-    return cast(_F, register_jitable(error_model="numpy", **_OPTIONS)(function))
+    return cast(F, register_jitable(error_model="numpy", **_OPTIONS)(function))
 
 
-def inlined(function: _F) -> _F:
+def inlined[F: Callable[..., Any]](function: F) -> F:
     """For a short subroutine of an inner loop."""
-    return cast(_F, register_jitable(error_model="numpy", forceinline=True, **_OPTIONS)(function))
+    return cast(F, register_jitable(error_model="numpy", forceinline=True, **_OPTIONS)(function))
 
 
 def written(result: Any = types.void) -> Callable[[Callable[..., Any]], Any]:

@@ -138,8 +138,8 @@ def _accumulate(
     if exclusive:
         y, inclusive = np.full_like(y, function.identity), y
         y[along(own, slice(1, None))] = inclusive[along(own, slice(-1))]
-    y = y[direction]
-    return y
+    in_order: Tensor = y[direction]
+    return in_order
 
 
 operator("ReduceSum")(partial(_reduce, total, "fiu"))

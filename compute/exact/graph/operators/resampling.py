@@ -168,7 +168,8 @@ def _find_places(coordinates: str, old: int, new: int, scale: float) -> Tensor:
         places = (steps + 0.5) / scale - 0.5
     if coordinates == "half_pixel_symmetric":
         places += (old - new / scale) / 2
-    return places.astype(np.float64)
+    floats: Tensor = places.astype(np.float64)
+    return floats
 
 
 def _find_taps(

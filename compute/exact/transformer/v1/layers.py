@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from itertools import groupby
 from math import sqrt
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -15,7 +15,6 @@ from compute.exact.transformer.layers import Tensors, read_tensor, read_weights
 from compute.exact.transformer.lora import LoraFactors
 from compute.exact.transformer.v1 import steps
 
-_L = TypeVar("_L")
 Norm = tuple[Float64s, Float64s]
 """Gain and bias."""
 BLOCK_QUERIES: Final = 64
@@ -158,7 +157,7 @@ def attend_within(x: Float64s, lengths: Sequence[int], count: int) -> Float64s:
     return steps.round_rows(x[:, : count * width].copy())
 
 
-def adapt_layers(layers: Sequence[_L], factors: LoraFactors) -> list[_L]:
+def adapt_layers[L](layers: Sequence[L], factors: LoraFactors) -> list[L]:
     """layers: dataclasses. The result shares their weights."""
     return [_adapt_layer(layer, factors) for layer in layers]
 

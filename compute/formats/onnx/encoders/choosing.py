@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from compute.formats.onnx.companions import find_companion
 from compute.formats.onnx.document import GraphEncoder
@@ -29,7 +29,6 @@ from p2p_aios.tables.names import listed
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import Pooling
 
-_M = TypeVar("_M", bound=OpenedGraph)
 _VECTORS: Final = ("sentence_embedding", "text_embeds", "image_embeds")
 """Outputs that are finished embeddings."""
 _OF_TOKENS: Final = (STATES, "token_embeddings")
@@ -53,7 +52,7 @@ def fills_masks(file: Path) -> bool:
     return is_masked and config.get("model_type") in _WITH_WORD_HEAD
 
 
-def make_encoder(model: _M, file: Path, skill: Skill | None) -> _M:
+def make_encoder[M: OpenedGraph](model: M, file: Path, skill: Skill | None) -> M:
     """Give an opened model its `GraphEncoder`.
 
     skill: None if any will do. A graph that is no encoder then stays as it is.
@@ -79,7 +78,7 @@ def make_encoder(model: _M, file: Path, skill: Skill | None) -> _M:
     return model
 
 
-def _choose(model: _M, skill: Skill, config: Settings, find: FindFile) -> _M:
+def _choose[M: OpenedGraph](model: M, skill: Skill, config: Settings, find: FindFile) -> M:
     beside = model.companions
     _check_inputs(model, skill)
     notes = [note for note in beside.notes if note not in beside.output_notes]

@@ -59,9 +59,7 @@ class EncoderGraphTask(GraphTask):
         with closing(self.read(path, options, [])) as blocks:
             return replace(self, model=fit_model(self._model, blocks))
 
-    def read(
-        self, path: Path, options: ReadingOptions, notes: list[str]
-    ) -> Generator[RowBlock, None, None]:
+    def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Generator[RowBlock]:
         notes += self.model.notes
         if shaping := self._model.companions.shaping:
             encode = partial(encode_image, self._model.document)

@@ -95,7 +95,7 @@ def _parse(path: Path) -> ModelProto:
     damaged = malformed(f"{path.name} is no ONNX file, or is cut short; copy or export it again")
     try:
         model.ParseFromString(data)
-    except (DecodeError, UnicodeDecodeError):
+    except DecodeError, UnicodeDecodeError:
         raise damaged from None
     if not (model.graph.output and model.opset_import):
         raise damaged

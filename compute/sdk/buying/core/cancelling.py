@@ -5,15 +5,12 @@ out of what its unordered parts save, and other work only if more than the fee i
 """
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from compute.sdk.buying.core.records import PartEntry
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.compute.trainings.records import TrainingJob
 from p2p_aios.types.trainings import TRAINING_SEATS
-
-_Work = TypeVar("_Work", JobView, TrainingJob)
 
 
 def choose_parts(
@@ -33,7 +30,7 @@ def choose_parts(
     return sorted(undelivered, key=_expect_refund, reverse=True)[: max(0, room // fee)]
 
 
-def choose_gainful(ordered: Sequence[_Work], fee: int) -> list[_Work]:
+def choose_gainful[Work: (JobView, TrainingJob)](ordered: Sequence[Work], fee: int) -> list[Work]:
     """Leave out the jobs or trainings that would return no more than the fee."""
     return [work for work in ordered if not fee or _expect_refund(work) > fee]
 

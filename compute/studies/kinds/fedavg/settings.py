@@ -81,7 +81,9 @@ class NetworkSettings:
     @property
     def table(self) -> TrainSettings:
         asked = {name: getattr(self, name) for name in _SHARED}
-        return TrainSettings(**asked | ({"columns": (self.text,)} if self.text else {}))
+        if self.text:
+            asked["columns"] = (self.text,)
+        return TrainSettings(**asked)
 
     @property
     def modules(self) -> tuple[str, ...]:
@@ -166,7 +168,8 @@ def make_settings_v4(options: NetworkOptions) -> NetworkSettingsV4:
     local = "sgd" if optimizer == SCAFFOLD else optimizer
     earlier = make_settings(replace(options, rounds=None, optimizer=local))
     shared = {field.name: getattr(earlier, field.name) for field in fields(earlier)}
-    settings = NetworkSettingsV4(**shared | {"rounds": rounds, "optimizer": optimizer})
+    shared.update(rounds=rounds, optimizer=optimizer)
+    settings = NetworkSettingsV4(**shared)
     needs(settings)
     return settings
 

@@ -90,7 +90,7 @@ class SpellWeights:
 def _read_attachment(attachment: bytes) -> TrainedModel:
     try:
         return unpack_outcome(StudyResult({}, documents=json.loads(attachment)))
-    except (Invalid, RecursionError, ValueError):
+    except Invalid, RecursionError, ValueError:
         raise Invalid("study_malformed", "the attachment has no model to start from") from None
 
 

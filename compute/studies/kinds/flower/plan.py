@@ -134,7 +134,7 @@ def needs(settings: FlowerSettingsV3) -> RowNeeds:
         raise settings_malformed()
     try:
         make_optimizer(settings.strategy, read_object(settings.optimizer))
-    except (Invalid, TypeError):
+    except Invalid, TypeError:
         raise settings_malformed() from None
     return RowNeeds((), app=settings.app)
 

@@ -108,9 +108,18 @@ def _record_request(options: FlowerOptions) -> tuple[FlowerRequest, bytes]:
     if not 0 < values <= VALUES_MAX or size > ARRAYS_BYTES_MAX:
         why = f"the start weights need 1 to {VALUES_MAX:,} values in {ARRAYS_BYTES_MAX >> 20} MiB"
         raise Invalid("flower_unsupported", f"{why}, not {values:,} in {size >> 20}")
-    strategy = plan["rounds"], plan["strategy"], round((plan["momentum"] or 0) * 1e6)
-    sent = json.dumps(changes), plan["messages"], len(reply.arrays), tuple(plan["ignored"])
-    return FlowerRequest(*(app.hash, *strategy, *sent, *plan["skipped"])), reply.arrays
+    request = FlowerRequest(
+        app.hash,
+        plan["rounds"],
+        plan["strategy"],
+        round((plan["momentum"] or 0) * 1e6),
+        json.dumps(changes),
+        plan["messages"],
+        len(reply.arrays),
+        tuple(plan["ignored"]),
+        *plan["skipped"],
+    )
+    return request, reply.arrays
 
 
 def needs(settings: FlowerSettings) -> RowNeeds:
@@ -125,7 +134,7 @@ def read_object(text: str) -> dict[str, Any]:
     """Read JSON of the settings. Raises Invalid(`study_malformed`)."""
     try:
         found = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = None
     if not isinstance(found, dict):
         raise settings_malformed()

@@ -173,7 +173,7 @@ class FlagUniformSite:
     layout: SumLayout = ((1, 16),)
 
     def measure(self, rows: SiteRows) -> list[int]:
-        (events,) = rows.add(lambda chunk: [self.follow_up.events(chunk).sum()])
+        (events,) = rows.add(lambda chunk: [int(self.follow_up.events(chunk).sum())])
         if 0 < events < rows.count:
             return [0]
         # Fisher's exact test: the chance that so many rows, drawn from all, have this outcome.
@@ -203,8 +203,8 @@ class CheckFollowUp:
     def _count(self, chunk: RowChunk) -> list[int]:
         _, labels = chunk.labels(self.follow_up.event)
         return [
-            (chunk.numbers(self.follow_up.time) < 0).sum(),
-            self.follow_up.events(chunk).sum(),
+            int((chunk.numbers(self.follow_up.time) < 0).sum()),
+            int(self.follow_up.events(chunk).sum()),
             any(_code(label) not in ("0", "1") for label in labels),
             any(label not in ("1", "2") for label in labels),
         ]

@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from io import BytesIO
 from itertools import chain
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -61,8 +61,6 @@ POLL_S: Final = 0.02
 OWNER: Final = OwnerKeys(KeyPair.from_secret(b"\x01" * 32))
 CODE: Final = ErasureCode(*TESTNET_CODE)
 LOST: Final = CODE.count - CODE.needed
-
-T = TypeVar("T")
 
 
 def measure(megabytes: int = MEGABYTES) -> Measured:
@@ -154,7 +152,7 @@ async def _transfer_plain(client: Client, data: bytes, speeds: dict[str, list[fl
     )
 
 
-async def _all(act: Callable[[T], Awaitable[object]], values: Sequence[T]) -> None:
+async def _all[T](act: Callable[[T], Awaitable[object]], values: Sequence[T]) -> None:
     places = trio.CapacityLimiter(CODE.needed)
 
     async def act_on(value: T) -> None:

@@ -51,7 +51,7 @@ class Contender:
             pickle.dump((work, arguments), orders)
             orders.flush()
             result, self.processor_s, self.wall_s = pickle.load(answers)
-        except (EOFError, BrokenPipeError, pickle.UnpicklingError):
+        except EOFError, BrokenPipeError, pickle.UnpicklingError:
             raise Unavailable(
                 "peer_failed", f"a contender ended during `{work}`; the memory may be too small"
             ) from None

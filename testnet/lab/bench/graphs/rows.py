@@ -57,7 +57,8 @@ def _vary_numbers(cells: Sequence[str], count: int, draw: np.random.Generator) -
     """Gaps stay as frequent, and whole numbers stay whole, since they may be categories."""
     values = np.array([float(cell or "nan") for cell in cells])
     spread = np.nanstd(values) / 4 if np.nansum(values % 1) else 0
-    return draw.choice(values, count) + draw.normal(0, spread, count)
+    varied: Tensor = draw.choice(values, count) + draw.normal(0, spread, count)
+    return varied
 
 
 def _vary_texts(cells: Sequence[str], count: int, draw: np.random.Generator) -> Tensor:

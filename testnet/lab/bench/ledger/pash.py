@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable, Iterable
 from itertools import islice
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import require
@@ -34,9 +34,6 @@ from p2p_aios.units import Address, Sum
 from testnet.lab.bench import Measured
 from testnet.lab.bench.ledger.population import Population, Writes, next_block
 from testnet.lab.bench.ledger.trie import measure_py_trie
-
-T = TypeVar("T")
-
 
 PARTICIPANTS: Final = 1_000_000
 BUILD_BATCH: Final = 50_000
@@ -127,7 +124,7 @@ def _measure_list(population: Population) -> dict[str, float]:
     }
 
 
-def _median_ms(work: Callable[[T], object], samples: Iterable[T]) -> float:
+def _median_ms[T](work: Callable[[T], object], samples: Iterable[T]) -> float:
     seconds = []
     for sample in samples:
         begun_s = time.thread_time()

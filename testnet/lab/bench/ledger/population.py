@@ -10,7 +10,7 @@ import statistics
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import invariant
@@ -25,8 +25,6 @@ from p2p_aios.trie.roots import NO_ROOTS, update_state
 from p2p_aios.types.proof import RANGE_BYTES_MAX, RANGE_RECORDS_MAX
 from p2p_aios.units import Height
 
-S = TypeVar("S")
-T = TypeVar("T")
 Writes = dict[bytes, bytes | None]
 RANGES: Final = 25
 """Enough for 100,000 small records."""
@@ -182,7 +180,7 @@ def measure_ranges(store: ChainStore) -> dict[str, float]:
     }
 
 
-def _each(work: Callable[[S], T], samples: Iterable[list[S]]) -> tuple[list[list[T]], float]:
+def _each[S, T](work: Callable[[S], T], samples: Iterable[list[S]]) -> tuple[list[list[T]], float]:
     """Call `work` for every item. Returns the results and the median seconds."""
     results, seconds = [], []
     for sample in samples:

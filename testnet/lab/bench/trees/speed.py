@@ -5,7 +5,7 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import numpy as np
 
@@ -25,8 +25,6 @@ from testnet.lab.bench.trees.models import open_course
 TREES: Final = TreeSettings(depth=6, rounds=25)
 PEER: Final = {"objective": "binary:logistic", "tree_method": "hist", "eta": 0.15, "lambda": 10}
 UNSEEN_ROWS: Final = 50_000
-
-T = TypeVar("T")
 
 
 def measure_speed(count: int, columns: int) -> Measured:
@@ -68,7 +66,7 @@ def measure_speed(count: int, columns: int) -> Measured:
     return ours, theirs
 
 
-def _timed(figures: dict[str, float], name: str, work: Callable[[], T]) -> T:
+def _timed[T](figures: dict[str, float], name: str, work: Callable[[], T]) -> T:
     gc.collect()  # A full collection takes half as long as a prediction, and can hit either side.
     clocks = {f"{name}_cpu_s": time.process_time, f"{name}_s": time.perf_counter}
     began = {name: clock() - figures.get(name, 0) for name, clock in clocks.items()}
