@@ -113,15 +113,6 @@ def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
     return argname if isinstance(val, bytes | str) and len(val) > NAMED_LENGTH else None
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Where tests run side by side, xdist adds their groups to their names. Remove the group before
-    the name is printed, so that pytest finds the test by it."""
-    name, _, group = report.nodeid.rpartition("@")
-    if hasattr(report, "node") and name and "]" not in group:
-        report.nodeid = name
-
-
 @pytest.fixture(autouse=True, scope="session")
 def cheap_passphrases() -> Iterator[None]:
     """Encrypting a key takes long by design, to make guessing dear. The tests encrypt hundreds."""

@@ -403,15 +403,6 @@ def test_our_own_readme_has_both_lines() -> None:
     assert text.index("## Test it\n") < text.index(one_liners[1])
 
 
-def test_one_worker_runs_all_tests_of_a_group(request: pytest.FixtureRequest) -> None:
-    """xdist gets the groups by the ends of the names. With some versions of pytest it does not."""
-    if not getattr(request.config.option, "loadgroup", False):
-        pytest.skip("the tests do not run side by side in groups")
-    for item in request.session.items:
-        groups = sorted({marker.args[0] for marker in item.iter_markers("xdist_group")})
-        assert not groups or item.nodeid.endswith(f"@{'_'.join(groups)}")
-
-
 def test_a_run_that_dies_has_left_its_failures_and_times(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(
         "import os, trio, trio.testing\n"

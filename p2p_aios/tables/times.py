@@ -28,6 +28,7 @@ _FORMER_STEPS: Final = {"A": "Y", "H": "h", "T": "min", "S": "s", "L": "ms", "U"
 _STEPS: Final = ("Y", "Q", "M", "W", "B", "D", "h", "min", *UNIT_DIGITS)
 _WEEKDAYS: Final = ("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT")
 _FIRST_SUNDAY: Final = np.datetime64("1969-12-28")
+_DAY: Final = np.timedelta64(1, "D")
 
 
 class PeriodType(pa.ExtensionType):  # type: ignore[misc]
@@ -148,11 +149,11 @@ def _print_periods(steps: NDArray[np.int64], step: str, end: str) -> list[str]:
         return [f"{1970 + count // 4}Q{count % 4 + 1}" for count in steps.tolist()]
     if step == "W":
         weekday = _WEEKDAYS.index(end) if end in _WEEKDAYS else 0
-        lasts = _FIRST_SUNDAY + 7 * steps + weekday
-        return [f"{last - 6}/{last}" for last in lasts]
+        lasts = _FIRST_SUNDAY + (7 * steps + weekday) * _DAY
+        return [f"{last - 6 * _DAY}/{last}" for last in lasts]
     if step == "B":
         weeks, weekdays = np.divmod(steps + 3, 5)
-        return [*map(str, _FIRST_SUNDAY + 1 + 7 * weeks + weekdays)]
+        return [*map(str, _FIRST_SUNDAY + (1 + 7 * weeks + weekdays) * _DAY)]
     starts = steps.astype(f"datetime64[{'m' if step == 'min' else step}]")
     minutes = ":00" if step == "h" else ""
     return [text.replace("T", " ") + minutes for text in np.datetime_as_string(starts).tolist()]

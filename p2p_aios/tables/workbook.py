@@ -11,6 +11,7 @@ import numpy as np
 import pyarrow as pa
 from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
 
+from p2p_aios.errors import Invalid
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import ambiguous, malformed, too_large
 from p2p_aios.tables.layout import HEAD_ROWS, HeadRow, find_layout
@@ -56,7 +57,9 @@ def read_sheet(
         with file.location.open("rb") as opened, CalamineWorkbook.from_filelike(opened) as book:
             sheet = _choose_sheet(file, book, options.sheet, notes)
         epoch = None if keeps_serials or is_strict or options.exact else find_epoch(file)
-    except _DAMAGE:
+    except _DAMAGE as error:
+        if "Cell limit exceeded" in str(error):  # The library's own limit is above ours.
+            raise _too_many_cells(file) from None
         raise malformed(file.path, "the workbook is damaged, or has a password") from None
     mark = options.decimal or "."
     # The library gives the empty rows above the first cell, but not the empty columns before it.
@@ -116,7 +119,8 @@ def _choose_sheet(file: PlainFile, book: CalamineWorkbook, wanted: str, notes: l
         names = [sheet.name for sheet in sheets if column_key(sheet.name) == column_key(wanted)]
     else:
         names = [sheet.name for sheet in sheets if sheet.visible == SheetVisibleEnum.Visible]
-    filled = [sheet for sheet in map(book.get_sheet_by_name, names) if sheet.start is not None]
+    loaded = (book.get_sheet_by_name(name, load_merged_cells=False) for name in names)
+    filled = [sheet for sheet in loaded if sheet.start is not None]
     tables = [sheet for sheet in filled if sheet.width > 1] or filled
     if len(tables) > 1 or not names:
         known = listed([sheet.name for sheet in sheets])
@@ -157,4 +161,8 @@ def _check_on_trial(file: PlainFile) -> None:
         why = "the workbook is damaged, has a password, or needs too much memory: save it as CSV"
         raise malformed(file.path, why)
     if cells > SHEET_CELLS_MAX:
-        raise too_large(file.path, f"a sheet has more than {SHEET_CELLS_MAX:,} cells: {_SHRINK}")
+        raise _too_many_cells(file)
+
+
+def _too_many_cells(file: PlainFile) -> Invalid:
+    return too_large(file.path, f"a sheet has more than {SHEET_CELLS_MAX:,} cells: {_SHRINK}")

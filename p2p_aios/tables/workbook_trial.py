@@ -40,7 +40,7 @@ def _count_cells() -> int:
     most = 0
     for name in book.sheet_names:
         with suppress(CalamineError):  # perhaps nobody wants this sheet
-            sheet = book.get_sheet_by_name(name)
+            sheet = book.get_sheet_by_name(name, load_merged_cells=False)
             most = max(most, sheet.height * sheet.width)
     return most
 

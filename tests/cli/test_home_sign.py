@@ -33,7 +33,7 @@ def test_every_variable_that_names_a_path_is_known() -> None:
     named = {
         param.envvar
         for param in parameters(root, typer.Context(root, info_name="aios"))
-        if param.envvar and param.type.name == "path"
+        if param.envvar and param.type_descriptor.is_path
     }
     assert named
     assert named <= set(PATH_VARIABLES)

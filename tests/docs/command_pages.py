@@ -83,13 +83,13 @@ def _name(given: Any, context: Any) -> str:
         name = (given.metavar or given.name.upper()).strip("[].")
         return name + "..." * (given.nargs == -1)
     flags = "`, `".join(sorted(given.opts, key=len) + given.secondary_opts)
-    value = given.make_metavar(context)
+    value = given.metavar or re.sub(r"list\[(.*)\]", r"\1", given.display_type(context))
     return flags if given.is_flag else f"{flags} {VALUES.get(value, value.strip('<>'))}"
 
 
 def _meaning(given: Any) -> str:
     notes = [inline(TOLD_DEFAULT.sub("", given.help or ""))]
-    least, most = getattr(given.type, "min", None), getattr(given.type, "max", None)
+    least, most = given.min, given.max
     if least is not None and most is not None:
         notes.append(f"From {least:,} to {most:,}.")
     elif least:

@@ -113,7 +113,8 @@ def test_time_limits_of_the_user_do_not_end_it(server, tmp_path):
 
 def write_elsewhere(file, statement):
     """In another process, as locks of files need it. It fails at once if it would have to wait."""
-    program = "import sqlite3, sys; sqlite3.connect(sys.argv[1], 0).executescript(sys.argv[2])"
+    program = "import sqlite3, sys; sqlite3.connect(sys.argv[1], timeout=0)"
+    program += ".executescript(sys.argv[2])"
     subprocess.run([sys.executable, "-S", "-c", program, file, statement], check=True)
 
 

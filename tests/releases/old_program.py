@@ -5,6 +5,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -21,6 +22,20 @@ PARTS = (*PACKAGES, "docs", "README.md", "pyproject.toml")
 """What is taken of a release. Its tests would hide today's, which have the same names."""
 RARE_COLLECTIONS = "import atexit, gc; gc.set_threshold(20_000); atexit.register(gc.freeze)"
 """As `collect_rarely`, which the releases lack. It saves up to a third of each start."""
+PORTS = (
+    ("system/support.py", r"PYTHONS = .*", f"PYTHONS = ({sys.version_info[:2]},)"),
+    # Since Python 3.14, threads have their own attribute of that name.
+    ("system/background.py", r"self\._context\b", "self._variables"),
+    # Typer now prefers the annotations of a function to those of its signature.
+    ("cli/bench/commands.py", r"(run.__signature__ = .*)", r"\1\n    run.__annotations__ = {}"),
+    # Since version 51, cryptography does not write a result over its input.
+    (
+        "storage/objects/keys.py",
+        r"crypt_into\(_NONCE, (.*), None",
+        r"crypt_into(_NONCE, bytes(\1), None",
+    ),
+)
+"""Files, patterns and replacements that let a release run here. None changes a result."""
 
 
 @dataclass(frozen=True)
@@ -65,7 +80,7 @@ def unpack_release(commit: str, scratch: Path) -> Path:
 def find_release(commit: str, scratch: Path) -> Program:
     source = unpack_release(commit, scratch)
     _declare_commands(source)
-    _allow_this_python(source)
+    _port(source)
     (source / "sitecustomize.py").write_text(RARE_COLLECTIONS)
     program = Program(source)
     asked = f"import {', '.join(PACKAGES)}; print({', '.join(f'{p}.__file__' for p in PACKAGES)})"
@@ -106,10 +121,10 @@ def _declare_commands(source: Path) -> None:
     (folder / "entry_points.txt").write_text(f"[aios.commands]\n{lines}")
 
 
-def _allow_this_python(source: Path) -> None:
-    """A release refuses the versions of Python that are newer than itself."""
-    if (support := source / "p2p_aios" / "system" / "support.py").exists():
-        support.write_text(f"{support.read_text()}\nPYTHONS += ({sys.version_info[:2]},)\n")
+def _port(source: Path) -> None:
+    for name, old, new in PORTS:
+        if (path := source / "p2p_aios" / name).exists():
+            path.write_text(re.sub(old, new, path.read_text()))
 
 
 def _archive(commit: str) -> bytes:

@@ -117,13 +117,11 @@ def many_rows_claimed():
     return SAVED["t.xls"].replace(dimensions, dimensions[:-1] + b"\xff")
 
 
-@pytest.mark.parametrize(
-    ("name", "make"),
-    [("t.xls", many_rows_claimed), ("t.xlsx", lambda: hidden_far_cell("XFD1000000"))],
-)
-def test_a_workbook_that_asks_for_all_memory_ends_no_process(tmp_path, capfd, name, make):
-    with pytest.raises(Invalid, match=r"data_file_malformed.*needs too much memory"):
-        read_table(save(tmp_path, make(), name))
+def test_a_workbook_that_asks_for_all_memory_ends_no_process(tmp_path, capfd):
+    with pytest.raises(Invalid, match=r"data_file_too_large.*more than 20,000,000 cells"):
+        read_table(save(tmp_path, hidden_far_cell("XFD1000000"), "t.xlsx"))
+    overstated = read_table(save(tmp_path, many_rows_claimed(), "overstated.xls"))
+    assert overstated == read_table(save(tmp_path, SAVED["t.xls"], "t.xls"))
     assert capfd.readouterr() == ("", "")
 
 

@@ -34,7 +34,7 @@ class EmbeddingCache:
         try:
             for folder in (home, home / FOLDER):
                 folder.mkdir(0o700, parents=True, exist_ok=True)
-            self._database = sqlite3.connect(self._path, _WAIT_S)
+            self._database = sqlite3.connect(self._path, timeout=_WAIT_S)
             self._database.execute("PRAGMA synchronous = OFF")
             self._database.execute("CREATE TABLE IF NOT EXISTS kept (key BLOB PRIMARY KEY, value)")
         except (OSError, sqlite3.Error) as fault:

@@ -64,7 +64,9 @@ def _command_of(name: str, bench: Bench) -> Callable[..., None]:
 
     json_option = Parameter("_json", Parameter.KEYWORD_ONLY, default=False, annotation=JsonOption)
     run.__doc__ = f"{bench.measures[0].upper()}{bench.measures[1:]}."
-    run.__signature__ = Signature([*bench.options, json_option])  # type: ignore[attr-defined]
+    parameters = [*bench.options, json_option]
+    run.__annotations__ = {each.name: each.annotation for each in parameters}
+    run.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
     return run
 
 

@@ -26,7 +26,9 @@ def _format_options(command: Any, context: Any, formatter: Any) -> None:
         if row := parameter.get_help_record(context):
             usual = "Arguments" if parameter.param_type_name == "argument" else "Options"
             heading = getattr(parameter, "rich_help_panel", None) or usual
-            sections.setdefault(heading, []).append(row)
+            # Typer shows the Python type of a repeatable option, which takes one value each time.
+            name = re.sub(r"<list\[(.*)\]>", r"<\1>", row[0])
+            sections.setdefault(heading, []).append((name, row[1]))
     for heading, rows in sections.items():
         if rows:
             with formatter.section(heading):

@@ -131,7 +131,10 @@ def _takes(parameter) -> str:
     if getattr(parameter, "is_flag", False) or getattr(parameter, "count", False):
         return "flag"
     count = "values" if parameter.multiple or parameter.nargs == -1 else "value"
-    return " ".join((count, *map(str, getattr(parameter.type, "choices", ()))))
+    kind = parameter.type_descriptor
+    members = () if kind.parameter_info.parser else kind.choices or ()
+    choices = [getattr(member, "value", member) for member in members]
+    return " ".join((count, *map(str, choices)))
 
 
 def list_routes(server: tuple[str, ...]) -> Iterator[str]:
