@@ -78,7 +78,7 @@ def test_it_says_what_takes_the_disk_and_warns_before_it_is_full(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("AIOS_HOME", str(tmp_path / "own"))
-    monkeypatch.setattr(space, "SHORT_TEMPORARY", tmp_path)
+    monkeypatch.setattr("testnet.folder.layout.SHORT_TEMPORARY", tmp_path)
     monkeypatch.setattr(space.disk, "is_in_memory", lambda _: True)
     create(layout_at(Path(".testnet")), Wish(nodes=2, has_ray=False))
     chains = [f".testnet/nodes/node-{number}/data/chain" for number in range(2)]
@@ -107,7 +107,7 @@ def test_a_place_that_cannot_be_read_is_left_out(tmp_path, monkeypatch):
     Path(".testnet").symlink_to("x" * 300)
     (ray := tmp_path / ("aios-" + "0" * 16)).mkdir()
     (ray / "file").write_bytes(os.urandom(10**6))
-    monkeypatch.setattr(space, "SHORT_TEMPORARY", tmp_path)
+    monkeypatch.setattr("testnet.folder.layout.SHORT_TEMPORARY", tmp_path)
     assert any(str(ray) in finding.detail for finding in space.survey_space(None, None))
 
 

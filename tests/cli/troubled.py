@@ -18,11 +18,11 @@ import math
 import os
 import pwd
 import resource
-import select
 import shutil
 import signal
 import sys
 import tempfile
+import time
 import traceback
 from collections.abc import Callable
 from contextlib import redirect_stdout, suppress
@@ -170,12 +170,15 @@ def _be_command(
 
 
 def _wait(pid: int) -> int | None:
-    with open(os.pidfd_open(pid)) as process:
-        has_ended = bool(select.select([process], [], [], SECONDS_MAX)[0])
-    if not has_ended:
-        os.killpg(pid, signal.SIGKILL)
-    _, status = os.waitpid(pid, 0)
-    return status if has_ended else None
+    deadline = time.monotonic() + SECONDS_MAX
+    while time.monotonic() < deadline:
+        ended, status = os.waitpid(pid, os.WNOHANG)
+        if ended:
+            return status
+        time.sleep(0.005)
+    os.killpg(pid, signal.SIGKILL)
+    os.waitpid(pid, 0)
+    return None
 
 
 def describe_files(folder: Path) -> dict[str, tuple[int, ...]]:

@@ -19,6 +19,7 @@ from compute.exact.graph.loops import reference
 from compute.exact.graph.program import Program
 from compute.exact.graph.registry import OPERATORS
 from compute.formats.onnx.importing import import_proto
+from compute.formats.onnx.importing.opsets import OPSETS
 from p2p_aios.errors import Invalid
 from tests.graphs.building import tensor
 from tests.graphs.further_cases import FURTHER_CASES
@@ -61,6 +62,10 @@ def list_cases() -> list[Case]:
         tests = collect_testcases(None)
     cases = []
     for test in tests:
+        # A test has the newest opset of its operator, also if only other tests need it.
+        for opset in test.model.opset_import:
+            if opset.domain == "":
+                opset.version = min(opset.version, OPSETS[""][-1])
         with suppress(Invalid):
             graph = import_proto(test.model).graph
             inputs, expected = ([_read(x) for x in side] for side in test.data_sets[0])

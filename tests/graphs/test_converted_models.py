@@ -204,7 +204,8 @@ def test_stored_models_give_their_stored_results(shared: Path, name: str) -> Non
     ]
     for outcome, wanted in zip(by_row(load(model), *feeds), expected.values.tolist(), strict=True):
         values = [value for y in outcome.outputs for value in y.ravel().tolist()]
-        assert values == pytest.approx(wanted, rel=1e-4, abs=2e-5)
+        near = [it if isinstance(it, str) else pytest.approx(it, 1e-4, 2e-5) for it in wanted]
+        assert values == near
 
 
 def test_the_file_that_aios_writes() -> None:

@@ -297,7 +297,8 @@ def test_a_pickle_is_never_loaded(tmp_path, how):
 def test_the_two_lines_of_the_error_export_the_model(tmp_path, monkeypatch, library, name, save):
     monkeypatch.chdir(tmp_path)
     rows = X.reshape(-1, 1)
-    model = getattr(pytest.importorskip(library), name)(n_jobs=1).fit(rows, np.arange(60) % 2)
+    threads = {} if library.startswith("sklearn") else {"n_jobs": 1}
+    model = getattr(pytest.importorskip(library), name)(**threads).fit(rows, np.arange(60) % 2)
     save(model, "saved")
     _, first, second, _ = refusal_of(Path("saved"), "model_not_exported").message.splitlines()
     exec(f"{first.strip()}\n{second.strip()}", {"model": model, "X": rows})

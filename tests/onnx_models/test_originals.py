@@ -202,7 +202,9 @@ def test_the_margins_of_three_pairs_are_not_named_after_three_classes():
     out = predict(write_numbers(y), notes=(notes := []))
     assert out["prediction"] == model.predict(X).tolist()
     assert not scores_of(out, "score_").size
-    np.testing.assert_allclose(scores_of(out, "output_"), model.decision_function(X), atol=1e-4)
+    np.testing.assert_allclose(
+        scores_of(out, "probabilities_"), model.decision_function(X), atol=1e-4
+    )
     assert "the votes of a support vector machine" in notes[0]
 
 

@@ -73,7 +73,8 @@ def test_an_unknown_category_gets_a_note(encoder, imputes):
 def test_tables_and_agents_read_names_gaps_and_blanks_as_the_training_did():
     source = table("City (home),2nd", "Oslo ,True", ",False", "NA,True", "Pune,False")
     frame = pd.read_csv(source, dtype={"City (home)": object}).astype({"2nd": "float32"})
-    encoder = OneHotEncoder(handle_unknown="ignore", sparse_output=False), ["City (home)"]
+    frame.columns = ["City__home_", "_2nd"]  # as skl2onnx spells them up to version 1.20
+    encoder = OneHotEncoder(handle_unknown="ignore", sparse_output=False), ["City__home_"]
     model = make_column_transformer(encoder, remainder="passthrough").fit(frame)
     onnx.save(to_onnx(model, frame[:1]), "model.onnx")
     out = pd.DataFrame(predict(source, notes=(notes := [])))

@@ -23,14 +23,26 @@ PARTS = (*PACKAGES, "docs", "README.md", "pyproject.toml")
 RARE_COLLECTIONS = "import atexit, gc; gc.set_threshold(20_000); atexit.register(gc.freeze)"
 """As `collect_rarely`, which the releases lack. It saves up to a third of each start."""
 PORTS = (
-    ("system/support.py", r"PYTHONS = .*", f"PYTHONS = ({sys.version_info[:2]},)"),
+    ("p2p_aios/system/support.py", r"PYTHONS = .*", f"PYTHONS = ({sys.version_info[:2]},)"),
     # Since Python 3.14, threads have their own attribute of that name.
-    ("system/background.py", r"self\._context\b", "self._variables"),
+    ("p2p_aios/system/background.py", r"self\._context\b", "self._variables"),
     # Typer now prefers the annotations of a function to those of its signature.
-    ("cli/bench/commands.py", r"(run.__signature__ = .*)", r"\1\n    run.__annotations__ = {}"),
+    (
+        "p2p_aios/cli/bench/commands.py",
+        r"(run.__signature__ = .*)",
+        r"\1\n    run.__annotations__ = {}",
+    ),
+    # Not every build of Python has these functions.
+    ("testnet/ensemble/processes.py", r"os.pidfd_open\(process.pid\)", "os.open(os.devnull, 0)"),
+    ("testnet/ensemble/processes.py", r"signal.pidfd_send_signal\(handle", "os.kill(process.pid"),
+    (
+        "compute/contributor/data_origin.py",
+        r'os.memfd_create\("rows"\)',
+        '__import__("ctypes").CDLL(None).memfd_create(b"rows", 1)',
+    ),
     # Since version 51, cryptography does not write a result over its input.
     (
-        "storage/objects/keys.py",
+        "p2p_aios/storage/objects/keys.py",
         r"crypt_into\(_NONCE, (.*), None",
         r"crypt_into(_NONCE, bytes(\1), None",
     ),
@@ -123,7 +135,7 @@ def _declare_commands(source: Path) -> None:
 
 def _port(source: Path) -> None:
     for name, old, new in PORTS:
-        if (path := source / "p2p_aios" / name).exists():
+        if (path := source / name).exists():
             path.write_text(re.sub(old, new, path.read_text()))
 
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from compute.pretrained import downloads
 from p2p_aios.errors import AiosError
@@ -15,8 +15,11 @@ from p2p_aios.node.config import NodeConfig, load_config
 from p2p_aios.node.doctor.examination import Finding
 from p2p_aios.system import disk
 from p2p_aios.system.copies.folder import FOLDER_BYTES_MAX
+from p2p_aios.system.support import is_linux
 from p2p_aios.types.node_jobs import KEPT_DAYS
-from testnet.folder.layout import DEFAULT_ROOT, SHORT_TEMPORARY, Layout
+
+if TYPE_CHECKING:
+    from testnet.folder.layout import Layout
 
 LISTED_BYTES_MIN: Final = 10**5
 KEPT: Final = "kept until you delete it"
@@ -38,13 +41,17 @@ def survey_space(home: Path | None, config: Path | None) -> Iterator[Finding]:
     config: the file of a node. Without it, the testnet in the current folder is listed.
     """
     listings = [_list_home(home), _list_kernels(), _list_models()]
-    if config is None:
-        listings.append(_list_testnet(Layout(DEFAULT_ROOT)))
-    else:
+    if config is not None:
         with suppress(AiosError):  # Another check has said what is wrong with the file.
             listings.append(_list_node(load_config(config)))
+    if is_linux():  # Elsewhere, the package of testnets refuses to load.
+        from testnet.folder.layout import DEFAULT_ROOT, SHORT_TEMPORARY, Layout
+
+        if config is None:
+            listings.append(_list_testnet(Layout(DEFAULT_ROOT)))
+        listings.append(_list_ray(SHORT_TEMPORARY))
     places: list[Place] = []
-    for listing in (*listings, _list_ray(SHORT_TEMPORARY)):
+    for listing in listings:
         with suppress(OSError):  # A folder that this user cannot read must not hide all findings.
             places += listing
     disks: dict[int, Path] = {}
@@ -93,7 +100,7 @@ def _list_models() -> Iterator[Place]:
         yield _measure(downloads.find_cache(), bound)
 
 
-def _list_testnet(layout: Layout) -> Iterator[Place]:
+def _list_testnet(layout: "Layout") -> Iterator[Place]:
     """Its nodes are alike, so they share their lines."""
     if not layout.plan_file.is_file():
         return

@@ -65,7 +65,7 @@ def check_packages(distribution: str = DISTRIBUTION) -> Iterator[Finding]:
     try:
         needs = [*map(Requirement, metadata.requires(distribution) or ())]
     except metadata.PackageNotFoundError:
-        yield Finding("packages", "fault", "AIOS is not installed", "in its source: pip install .")
+        yield Finding("packages", "fault", "AIOS is not installed", "in its source: uv sync")
         return
     wanted = {
         need.name: need.specifier for need in needs if not need.marker or need.marker.evaluate()
@@ -81,7 +81,7 @@ def check_packages(distribution: str = DISTRIBUTION) -> Iterator[Finding]:
         yield Finding("packages", "ok", detail)
         return
     is_fault = None in found.values()
-    remedy = "install AIOS again, in its source: uv sync, or pip install ."
+    remedy = "install AIOS again, in its source: uv sync, or pip install ./.ci/coincurve ."
     yield Finding("packages", "fault" if is_fault else "warning", "; ".join(wrong), remedy)
 
 

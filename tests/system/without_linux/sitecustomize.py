@@ -51,5 +51,6 @@ for module, beginnings in NAMES.items():
 for module in (os, socket):
     module.__all__ = [name for name in module.__all__ if hasattr(module, name)]
 sys.modules["pyeclib"] = None
+del sys.platform  # Or else Python would soon read it past the property.
 sys.__class__ = Darwin
 sys.addaudithook(refuse)
