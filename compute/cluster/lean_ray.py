@@ -2,8 +2,7 @@
 
 - Ray imports pydantic, Starlette and Arrow, to pickle their objects in its own way. Without this,
   such objects are pickled in Python's way.
-- It imports jsonschema to check the environments of tasks, and requests to ask about TPUs. Here,
-  they are imported when Ray first uses them.
+- It imports requests, for example to ask about TPUs. Here, that waits until Ray first uses it.
 
 A lean raylet runs this file as a script, with the command line of Ray's worker as arguments. It
 imports nothing of AIOS, because the driver decides from where its workers do that.
@@ -16,7 +15,7 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any, Final
 
-DEFERRED: Final = ("jsonschema", "requests")
+DEFERRED: Final = ("requests",)
 
 
 class _DeferredModule(ModuleType):

@@ -118,7 +118,7 @@ def test_a_lean_worker_loads_libraries_only_when_ray_uses_them(tmp_path) -> None
         "ray._private.serialization.SerializationContext(ray._private.worker.global_worker)\n"
         "unwanted = {'jsonschema', 'requests', 'pydantic', 'pyarrow', 'compute', 'p2p_aios'}\n"
         "print(sorted(unwanted & set(sys.modules)), sys.argv[1:])\n"
-        "print(ray._private.runtime_env.plugin_schema_manager.jsonschema.validate.__name__)\n"
+        "print(ray._private.state.requests.get.__name__)\n"
     )
     command = [sys.executable, "-P", lean_ray.__file__, tmp_path / "worker.py", "-a"]
-    assert subprocess.check_output(command, text=True) == "[] ['-a']\nvalidate\n"
+    assert subprocess.check_output(command, text=True) == "[] ['-a']\nget\n"
