@@ -252,8 +252,10 @@ def test_a_long_value_hides_only_a_message_that_would_repeat_it(glue):
     asked = f"study describe {A} {B} --save-key{glue}{word}".replace("--site ", "--site=")
     assert "only for files" in "".join(aios.run(*asked.split())[1:])
     refusal = "".join(aios.run(*f"study describe a.csv --min-cell{glue}{word}".split())[1:])
-    assert "48 characters" in refusal
-    assert "s3cret" not in refusal
+    assert "'--min-cell'" in refusal
+    hidden = "".join(aios.run("study", word)[1:])
+    assert "48 characters" in hidden
+    assert "s3cret" not in refusal + hidden
 
 
 def test_a_header_that_repeats_a_label_is_found_or_named():

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 import typer
 
-from p2p_aios.cli.main import GROUPS, app
+from p2p_aios.cli.main import GROUPS, app, main
 from tests.sources import ROOT
 
 OPTIONS_UNDER_A_HEADING_MAX = 20
@@ -51,3 +51,9 @@ def test_worker_join_begins_with_the_few_options_of_an_invited_worker(run):
     assert sections[1].startswith("For an invited worker:")
     options = re.findall(r"^  (--[\w-]+)", sections[1], re.M)
     assert options == ["--invite", "--cpus", "--allow-batch", "--brought-mib", "--min-price"]
+
+
+def test_the_usage_line_names_arguments_as_the_manual_does(capsys):
+    for command, arguments in [("tx send", "ADDRESS|KEY AMOUNT"), ("study describe", "[TABLE...]")]:
+        assert main([*command.split(), "--help"]) == 0
+        assert capsys.readouterr().out.startswith(f"Usage: aios {command} [OPTIONS] {arguments}\n")

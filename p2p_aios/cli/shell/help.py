@@ -10,9 +10,18 @@ def arrange_help(command: Any) -> Any:
     """Change the help of `command` and of its subcommands. Returns `command`."""
     command.short_help = command.short_help or _first_sentence(command.help or "")
     command.format_options = partial(_format_options, command)
+    for parameter in command.params:
+        if parameter.param_type_name == "argument":
+            parameter.get_usage_pieces = partial(_name_argument, parameter)
     for below in getattr(command, "commands", {}).values():
         arrange_help(below)
     return command
+
+
+def _name_argument(argument: Any, _context: Any) -> list[str]:
+    """As in the manual. Typer adds braces, and repeats the brackets and dots of a metavar."""
+    name = (argument.metavar or argument.name.upper()).strip("[].") + "..." * (argument.nargs == -1)
+    return [name if argument.required else f"[{name}]"]
 
 
 def _first_sentence(text: str) -> str:

@@ -56,7 +56,7 @@ def join(options: dict[str, str], *more: str) -> int:
         ("--clip", "0", "clip_malformed", 2),
         ("--clip", "nan", "clip_malformed", 2),
         ("--partner", "aios1nobody", "address_malformed", 2),
-        ("--epsilon", "nan", "budget_malformed", 2),
+        ("--epsilon", "nan", "usage", 2),
         ("--delta", "1e-5", "budget_malformed", 2),
         ("--checkpoint", "absent.json", "checkpoint_malformed", 1),
         ("--key", "absent.pem", "keystore_missing", 1),
