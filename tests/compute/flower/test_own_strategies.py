@@ -40,6 +40,12 @@ class Grid:
     get_node_ids = lambda _: [2, 3, 4]
     def send_and_receive(self, messages, timeout):
         return [self.reply(message, message.metadata.dst_node_id - 2) for message in messages]
+    def push_messages(self, messages):  # Newer versions of Flower send in two steps.
+        self.sent = messages
+        for number, message in enumerate(messages):
+            message.metadata.__dict__["_message_id"] = str(number)
+        return [message.metadata.message_id for message in messages]
+    pull_messages = lambda self, _: self.send_and_receive(self.sent, None)
     def reply(self, message, k):
         arrays = train({name: it.numpy() for name, it in message.content["arrays"].items()}, k)
         metrics = MetricRecord({"num-examples": 10 * (k + 1)})
