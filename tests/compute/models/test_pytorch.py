@@ -108,7 +108,8 @@ def test_training_and_scores_are_those_of_a_plain_script(name, optimizer):
     for key, values in decode_state(recipe, trained).items():
         assert np.allclose(values, module.state_dict()[key], rtol=1e-4, atol=1e-5), key
     with torch.no_grad():
-        assert score.loss / ONE / 256 == pytest.approx(loss_of(module.eval()(x), y), abs=1e-4)
+        loss = loss_of(module.eval()(x), y).item()
+    assert score.loss / ONE / 256 == pytest.approx(loss, abs=1e-4)
     assert score.loss < before.loss
 
 

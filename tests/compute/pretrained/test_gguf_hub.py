@@ -71,6 +71,7 @@ def test_a_split_model_in_a_subfolder_is_downloaded_once(hub, has_ranges):
 
 def test_offline_it_takes_what_another_program_has_downloaded(hub, monkeypatch):
     name, other = publish(hub), publish(hub, kind="F16")
+    monkeypatch.setattr(constants, "HF_HUB_ETAG_TIMEOUT", 60)  # A huge one makes httpx2 overflow.
     path = huggingface_hub.hf_hub_download(NAME, "tiny-q8_0.gguf")
     hub.requests.clear()
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
