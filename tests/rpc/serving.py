@@ -64,7 +64,7 @@ async def serving(
 
 
 async def forever(act: Callable[[], Awaitable[object]]) -> None:
-    """Repeat `act` until it raises, for at most ten seconds."""
-    with trio.fail_after(10):
+    """Repeat `act` until it raises, for at most two minutes. Filling a socket can take long."""
+    with trio.fail_after(120):
         while True:
             await act()

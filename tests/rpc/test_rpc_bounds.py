@@ -30,9 +30,9 @@ async def opened(served: Served) -> trio.SocketStream:
     return await trio.open_tcp_stream("127.0.0.1", served.port)
 
 
-def post(served: Served, *ids: int) -> bytes:
+def post(served: Served, *ids: int, **fields: str) -> bytes:
     """Requests one behind the other, as a client that pipelines sends them."""
-    bodies_ = [json.dumps({**CALL, "id": id}).encode() for id in ids]
+    bodies_ = [json.dumps({**CALL, **fields, "id": id}).encode() for id in ids]
     return b"".join(
         f"POST / HTTP/1.1\r\nHost: 127.0.0.1:{served.port}\r\ncontent-type: application/json\r\n"
         f"content-length: {len(body)}\r\n\r\n".encode()
@@ -109,7 +109,8 @@ async def test_who_pipelines_and_never_reads_is_cut(monkeypatch: pytest.MonkeyPa
     monkeypatch.setattr(wire, "WRITE_S_MAX", 0.5)
     async with serving() as served:
         stream = await opened(served)
-        requests = post(served, *range(200))
+        # Larger answers fill the kernel's buffers sooner.
+        requests = post(served, *range(200), method="chain.genesis")
         with pytest.raises(trio.BrokenResourceError):
             await forever(lambda: stream.send_all(requests))
         await stream.aclose()
