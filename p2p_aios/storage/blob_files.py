@@ -1,6 +1,7 @@
 """The files of a blob store on disk: finds, checks and syncs them, and sets damaged ones aside."""
 
 import os
+import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +15,8 @@ from p2p_aios.units import Cid
 
 QUARANTINE_MAX: Final = 16
 """Largest number of damaged files that are kept."""
+DUTY_PREFIX: Final = "duty-"
+"""Marks a file in `uploads` that only the node's own process uses, and removes."""
 _READ_BYTES: Final = 1 << 20
 
 
@@ -25,6 +28,11 @@ def path_of(root: Path, cid: Cid) -> Path:
 def uploads_of(root: Path) -> Path:
     """Folder for files that other processes write or read."""
     return root / "uploads"
+
+
+def name_draft(uploads: Path, *, is_duty: bool) -> Path:
+    """A new path for a blob that the node fetches or makes, for a duty or else for a client."""
+    return uploads / f"{DUTY_PREFIX if is_duty else ''}{secrets.token_hex(16)}"
 
 
 def transit_of(root: Path) -> Path:

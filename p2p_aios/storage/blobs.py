@@ -32,6 +32,7 @@ from typing import Final
 from p2p_aios.codec.cid import RAW, cid_of, format_cid, matches
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.storage.blob_files import (
+    DUTY_PREFIX,
     disk_errors,
     file_matches,
     flush,
@@ -78,9 +79,8 @@ class BlobStore:
         for folder in (self._blobs, self._incoming, self._quarantine, self.uploads):
             folder.mkdir(parents=True, exist_ok=True)
         self._pins = Pins(root / "pins.sqlite")  # first: it knows the format of the folder
-        for unfinished in self._incoming.iterdir():
-            unfinished.unlink()
-        self.clear_uploads()
+        for unfinished in (*self._incoming.iterdir(), *self.uploads.iterdir()):
+            unfinished.unlink(missing_ok=True)
         self._archive = BlobArchive(root / "retention.sqlite", periods)
         self.periods = periods
         self.quota_bytes, self._blob_bytes_max = quota_bytes, blob_bytes_max
@@ -177,9 +177,10 @@ class BlobStore:
         return None if self.read(cid, 0, 0) is None else self._path(cid)
 
     def clear_uploads(self) -> None:
-        """Delete all files that other processes have left in `uploads`."""
+        """Delete all files that other processes have left in `uploads`. Duties go on."""
         for left in self.uploads.iterdir():
-            left.unlink(missing_ok=True)
+            if not left.name.startswith(DUTY_PREFIX):
+                left.unlink(missing_ok=True)
 
     def _require_size(self, size: int) -> None:
         if size > self._blob_bytes_max:

@@ -269,6 +269,22 @@ async def test_each_client_gets_a_file_of_its_own(tmp_path: Path) -> None:
         assert first.read_bytes() == second.read_bytes() == DATA
 
 
+async def test_a_new_rpc_process_takes_no_file_from_a_duty(tmp_path, monkeypatch):
+    async def clear_and_adopt(draft, cid):
+        scene.store.clear_uploads()
+        await adopt(draft, cid)
+
+    async with open_scene(tmp_path) as scene:
+        cid, adopt = scene.theirs.put(DATA), scene.blobs.adopt
+        scene.store.put(bytes(QUOTA // 4))
+        lent = await scene.blobs.lend(cid)
+        assert lent.parent == scene.store.uploads
+        monkeypatch.setattr(scene.blobs, "adopt", clear_and_adopt)
+        await scene.blobs.hold(cid)
+        assert scene.store.get(cid) == DATA
+        assert not list(scene.store.uploads.iterdir())
+
+
 async def test_a_disk_that_takes_no_file_only_costs_the_blob(tmp_path: Path) -> None:
     async with open_scene(tmp_path) as scene:
         cid = scene.theirs.put(DATA)

@@ -4,7 +4,6 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from io import BytesIO
-from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
@@ -19,7 +18,7 @@ from p2p_aios.node.peers.holders import Holders
 from p2p_aios.node.peers.ipfs import fetch_block
 from p2p_aios.node.peers.pulling import Gatherer, Puller
 from p2p_aios.rpc.chain.running import PULLS_MAX
-from p2p_aios.storage.blob_files import flush
+from p2p_aios.storage.blob_files import flush, name_draft
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.types.request import BLOB_BYTES_MAX
@@ -73,7 +72,6 @@ class BlobService:
         self._fetching_for_clients: KeyedLocks[Cid] = KeyedLocks()
         """Of their own, because clients search longer. A duty for the same blob must not wait."""
         self._lending = trio.Semaphore(PULLS_MAX)
-        self._pulled = count()
 
     async def put(self, data: bytes) -> Cid:
         """Store `data` for a challenge window.
@@ -201,7 +199,7 @@ class BlobService:
         Only small parts of the blob are in memory. Raises as `Puller.pull_into`.
         """
         # Use a new name each time, because another client may not have opened its file yet.
-        draft = self.store.uploads / f"pulled-{next(self._pulled)}"
+        draft = name_draft(self.store.uploads, is_duty=not for_client)
         try:
             with draft.open("xb") as file:
                 own = await trio.to_thread.run_sync(self._read_column, cid)

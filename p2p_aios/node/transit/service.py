@@ -5,7 +5,6 @@ Rows and outputs that are fetched for a client only pass through, so no quota ca
 
 import math
 import random
-import secrets
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -25,6 +24,7 @@ from p2p_aios.node.transit.holding import HeldBlobs
 from p2p_aios.node.transit.parts import NeededParts, TransitPart
 from p2p_aios.node.transit.places import PullPurpose
 from p2p_aios.sdk.transit import insist
+from p2p_aios.storage.blob_files import name_draft
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.transit import TransitClaim, TransitPurpose, TransitStore
 from p2p_aios.system.refusal import attempting
@@ -127,7 +127,8 @@ class TransitService:
 
     async def put(self, blob: bytes, job: Hash | None = None) -> Cid:
         """Hold a blob of the node's own worker. As `sdk.transit.TransitCalls.put`."""
-        upload, draft = TransitUpload(cid_of(blob), len(blob), job), self._name_draft()
+        upload = TransitUpload(cid_of(blob), len(blob), job)
+        draft = name_draft(self.store.drafts, is_duty=True)
         try:
             if await insist(lambda: self.offer(upload, TransitSender())):
                 with attempting("storage_failed", "store a blob"):
@@ -223,7 +224,7 @@ class TransitService:
         """A duty has its own deadline. Its wait for a turn must not count as a failure."""
         if not sources:
             raise absent(cid)
-        draft = self._name_draft()
+        draft = name_draft(self.store.drafts, is_duty=purpose is not PullPurpose.CLIENT)
         try:
             with (
                 attempting("storage_failed", "store a blob"),
@@ -250,9 +251,6 @@ class TransitService:
             elif part.output in self.store.sizes:
                 parties += nodes.buyer
         return [*set(panel), *list(dict.fromkeys(parties))[:VISITED_MAX]]
-
-    def _name_draft(self) -> Path:
-        return self.store.drafts / secrets.token_hex(16)
 
 
 def absent(cid: Cid) -> Unavailable:

@@ -87,6 +87,7 @@ class SceneNode:
                     serve_rpc, backend, solo.feed, public(**self._limits)
                 )
                 self.network, self.transit, self.address = network, transit, await transit.node()
+                self.store = store
                 ports = tuple(it.partition("/p2p/")[0] for it in network.addresses)
                 self._config = replace(self._config, listen=ports)
                 async with (

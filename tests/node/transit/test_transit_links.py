@@ -66,6 +66,27 @@ async def test_the_ends_of_a_line_meet_if_either_can_dial(tmp_path, first, last)
             await trio.sleep(0.05)
 
 
+async def test_a_new_rpc_process_takes_no_file_from_a_duty(tmp_path, monkeypatch):
+    async def pull_and_clear(*arguments):
+        await pull(*arguments)
+        workers.store.clear_uploads()
+
+    async def clear_and_keep(*arguments):
+        workers.store.clear_uploads()
+        await keep(*arguments)
+
+    async with open_scene(tmp_path) as scene:
+        buyers = await scene.start("buyers")
+        workers = await scene.start("workers", buyers)
+        id = await scene.begin(buyers, workers)
+        pull, keep = workers.transit._links.pull, workers.transit.held.keep
+        monkeypatch.setattr(workers.transit._links, "pull", pull_and_clear)
+        monkeypatch.setattr(workers.transit.held, "keep", clear_and_keep)
+        assert await workers.transit.fetch(id, cid_of(ROWS)) == ROWS
+        await workers.transit.put(OUTPUT, id)
+        assert await workers.holds(OUTPUT)
+
+
 async def test_a_stranger_gets_nothing_and_makes_no_node_pull(tmp_path):
     async with open_scene(tmp_path) as scene:
         validator = await scene.start(SEATED)
