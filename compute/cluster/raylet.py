@@ -320,10 +320,10 @@ async def _await_end(raylet: Raylet) -> Unavailable:
     """Return the cause when the raylet has ended, or must end for lack of its address."""
     node_ip, gone_s = raylet.config.node_ip, 0.0
     while raylet.exit_code() is None:
-        gone_s = gone_s + POLL_S if is_address_gone(node_ip) else 0.0
+        gone_s = gone_s + ADDRESS_POLL_S if is_address_gone(node_ip) else 0.0
         if gone_s > GONE_S_MAX:
             return raylet.explain_gone()
-        await trio.sleep(POLL_S)
+        await trio.sleep(ADDRESS_POLL_S)
     if is_address_gone(node_ip):
         return raylet.explain_gone()
     return Unavailable("ray_failed", await trio.to_thread.run_sync(raylet.why_ended))

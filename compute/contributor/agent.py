@@ -20,7 +20,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -39,6 +39,7 @@ from compute.contributor.pool.process import BatchConsent, WorkPool
 from compute.contributor.studies.consent import StudyConsent
 from compute.contributor.training_table import TrainingTable
 from compute.contributor.trainings.parts import TrainingParts
+from compute.engines import list_engines
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
 from compute.privacy.accounts import ACCOUNTS, find_accounts, name_place, open_account, sum_accounts
@@ -51,7 +52,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.storage.objects.part_keys import PartKey, unwrap_part_key
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
-from p2p_aios.types.engines import EnginePart
+from p2p_aios.types.engines import EnginePart, ListedEngines
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning_work import TrainRound
@@ -156,6 +157,11 @@ class Agent:
     def kinds(self) -> JobKinds:
         """What its owner lets it run."""
         return self._policy.kinds
+
+    @cached_property
+    def engines(self) -> ListedEngines:
+        """What its program can run. Finding them reads the metadata of every installed package."""
+        return list_engines()
 
     @property
     def submitters(self) -> Submitters:

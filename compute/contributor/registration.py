@@ -172,10 +172,8 @@ async def _state_terms(
     """Add its engines, price and contact, if it takes batches and the chain has these rules."""
     if JobKind.BATCH not in offer.kinds or not await _follows(client, COMPUTE_5):
         return offer
-    from compute.engines import list_engines
-
     contact = await _find_contact(agent, client)
-    listing = choose_listing(list_engines(), agent.pool.brought_mib)
+    listing = choose_listing(agent.engines, agent.pool.brought_mib)
     offer = replace(offer, engines=listing.engines, brought_mib=listing.brought_mib)
     return replace(offer, price_min=price_min, contact=contact)
 

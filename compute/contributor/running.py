@@ -80,14 +80,16 @@ async def run_site(
         await _work(site)
 
 
-async def run_examiner(key: KeyPair, source: ChainSource, fee_max: Amount) -> None:
+async def run_examiner(
+    key: KeyPair, source: ChainSource, fee_max: Amount, *, trusts_events: bool = False
+) -> None:
     """Reveal the rows in the folder of `source` when the chain proves that they are due.
 
-    Runs until cancelled, and is no worker. Raises as `follow_chain`.
+    Runs until cancelled, and is no worker. Has the options and errors of `follow_chain`.
     """
     orders = ProvenOrders(source)
     agent = Agent(key, Policy(source.chain_id, fee_max, ()), NO_DATA, source.folder, orders)
-    await follow_chain(agent, orders, NodeContact(source, key))
+    await follow_chain(agent, orders, NodeContact(source, key), trusts_events=trusts_events)
 
 
 def prepare_offer(config: SiteConfig) -> WorkerOffer:

@@ -24,7 +24,7 @@ async def run_examiners(layout: Layout) -> None:
             folder = layout.examiner(name)
             source = ChainSource(nodes[number % len(nodes)].url, None, chain, folder)
             key = load_keystore(folder / "key.pem", None)
-            nursery.start_soon(run_examiner, key, source, FEE_MAX)
+            nursery.start_soon(partial(run_examiner, key, source, FEE_MAX, trusts_events=True))
 
 
 if __name__ == "__main__":

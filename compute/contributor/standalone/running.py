@@ -154,13 +154,15 @@ async def follow_chain(
     attend: Callable[[NodeVisit], Awaitable[None]] | None = None,
     *,
     is_behind_gateway: bool = False,
+    trusts_events: bool = False,
     price_min: Amount = ANY_PRICE,
 ) -> None:
     """Do the duties of the agent until cancelled, through one node after the other.
 
-    is_behind_gateway: as for `DutyWatch`. Raises Corrupt, and as `NodeContact.leave`.
+    is_behind_gateway, trusts_events: as for `DutyWatch`.
+    Raises Corrupt, and as `NodeContact.leave`.
     """
-    watch = DutyWatch(agent, orders, contact, is_behind_gateway)
+    watch = DutyWatch(agent, orders, contact, is_behind_gateway, trusts_events)
     performer = DutyPerformer(agent, orders, contact, watch, price_min)
     outputs = OutputKeeper(agent)
     params: Params | None = None

@@ -58,7 +58,7 @@ from p2p_aios.units import Address, Cid, Height
 LOOK_S: Final = 2.0
 """Time between two checks whether anything is missing. Less while a round has short windows."""
 SEATLESS_LOOK_S: Final = 10.0
-"""The same for a watch behind a gateway, while nothing is due."""
+"""The same while nothing is due, for a watch behind a gateway or one that trusts events."""
 GAP_S: Final = 0.05
 """Least time between two looks."""
 READS_MAX: Final = 16
@@ -97,14 +97,20 @@ class DutyWatch:
     """What is due from one account. It outlives the change to another node."""
 
     def __init__(
-        self, agent: Agent, orders: ProvenOrders, contact: NodeContact, is_behind_gateway: bool
+        self,
+        agent: Agent,
+        orders: ProvenOrders,
+        contact: NodeContact,
+        is_behind_gateway: bool,
+        trusts_events: bool = False,
     ) -> None:
         """is_behind_gateway: whether an operator's node sees to all its duties except trainings
-        and confidential parts."""
+        and confidential parts. trusts_events: whether its node is known to leave none out."""
         self._address = agent.address
         self._offered = agent.folder / OFFERED
         self._takes_trainings = JobKind.BATCH in agent.kinds
         self._is_behind_gateway = is_behind_gateway
+        self._may_rest = is_behind_gateway or trusts_events
         self._orders = orders
         self._contact = contact
         self.height = Height(0)
@@ -207,7 +213,7 @@ class DutyWatch:
             await self.trainings.read(id)
 
     def _interval_s(self, block_s: float) -> float:
-        if self._is_behind_gateway and not self.trainings.records and not self.jobs:
+        if self._may_rest and not (self.rounds or self.trainings.records or self.jobs):
             return SEATLESS_LOOK_S
         specs = (watched.spec for watched in self.rounds.values())
         blocks = (min(spec.reveal_blocks / 4, spec.attest_blocks / 8) for spec in specs)

@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 
 import numpy as np
+import pytest
 import trio
 
 from compute.contributor.api import run_examiner
@@ -13,6 +14,7 @@ from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import ChainSource
+from compute.contributor.standalone import watch
 from compute.exact.shard import read_shard
 from compute.models.local_data import LocalData
 from p2p_aios.crypto.keys import KeyPair, format_address
@@ -42,7 +44,9 @@ async def offer(solo: Solo, owner: KeyPair, folder: Path) -> Hash:
     return id
 
 
-async def test_slices_are_revealed_after_the_commitments(tmp_path: Path) -> None:
+@pytest.mark.parametrize("trusts_events", [False, True])
+async def test_slices_are_revealed_after_the_commitments(tmp_path, monkeypatch, trusts_events):
+    monkeypatch.setattr(watch, "SEATLESS_LOOK_S", 3600)
     # Nobody trusts the committee of an old chain.
     genesis = replace(GENESIS, timestamp_ms=Millis(time.time_ns() // 10**6))
     async with (
@@ -60,7 +64,7 @@ async def test_slices_are_revealed_after_the_commitments(tmp_path: Path) -> None
         # Two watch from the beginning. The third one starts when its rows are already due.
         sources = [ChainSource(served.url, None, solo.chain.chain_id, each) for each in folders]
         runs = [
-            partial(run_examiner, owner, source, Amount(AIOS))
+            partial(run_examiner, owner, source, Amount(AIOS), trusts_events=trusts_events)
             for owner, source in zip(OWNERS, sources, strict=True)
         ]
         for run in runs[:2]:

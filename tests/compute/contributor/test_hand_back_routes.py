@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 import trio
 
+from compute import engines
 from compute.contributor import registration
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
@@ -182,6 +183,26 @@ async def test_a_worker_in_a_cluster_states_a_changed_list(tmp_path, monkeypatch
         await rig.until(lambda: stated(rig).engines)
         assert stated(rig) == WorkerTerms(choose_listing(list_engines(), 0).engines, AIOS)
         assert contact(rig).node == await client.transit.node()
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_waiting_worker_searches_its_packages_for_engines_once(tmp_path, monkeypatch):
+    async def count_check(*arguments, **_):
+        checks.append(arguments)
+
+    searches, checks = [], []
+    monkeypatch.setattr(registration, "PLACE_S", 0.05)
+    monkeypatch.setattr(registration, "report_return", count_check)
+    async with (
+        open_rig(tmp_path) as rig,
+        in_cluster(rig) as agent,
+        Client(rig.urls[0]) as client,
+        trio.open_nursery() as nursery,
+    ):
+        monkeypatch.setattr(engines, "_registered", lambda group: searches.append(group) or [])
+        nursery.start_soon(registration.watch_place, agent, client, None, AIOS)
+        await rig.until(lambda: len(checks) >= 3)
+        assert searches.count(engines.TASK_GROUP) <= 1
         nursery.cancel_scope.cancel()
 
 
