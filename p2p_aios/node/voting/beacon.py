@@ -35,8 +35,8 @@ MARGIN_EPOCHS: Final = ANCHOR_DELAY_EPOCHS + 2
 """The rest of the current chain must last for this number of epochs: until the next one is active,
 and two epochs more."""
 GENERATIONS_MAX: Final = 256
-"""Largest number of generations. To make one of the longest chains takes half a second. Such a
-chain lasts for weeks at least."""
+"""Largest number of generations on a new chain, which ends the search for a foreign anchor. To make
+one of the longest beacon chains takes half a second."""
 
 RETRY_BLOCKS: Final = 4
 """Number of blocks before a refused or lost registration is tried again."""
@@ -116,6 +116,11 @@ class Beacon:
             return None
         return self._generations[position.anchor] + 1
 
+    def _count_generations(self) -> int:
+        """How many a key may have had. A testnet's validator can use one up in nine hours, so this
+        grows with the chain, and twice as fast as a validator that proposes every block needs."""
+        return GENERATIONS_MAX + 2 * self._chain.tip.height // self._length
+
     def _is_waiting(self) -> bool:
         if self._registering is not None and self._transactions.mempool.contains(self._registering):
             return True
@@ -123,7 +128,7 @@ class Beacon:
 
     async def _register(self, generation: int) -> None:
         self._retry_at = Height(self._chain.tip.height + RETRY_BLOCKS)
-        if generation >= GENERATIONS_MAX:
+        if generation >= self._count_generations():
             log.error("this key has no beacon chain %d; register a new validator", generation)
             return
         anchor = (await self._make(generation)).anchor
@@ -139,7 +144,7 @@ class Beacon:
     async def _find(self, anchor: Hash) -> None:
         """Find the generation with this anchor, and keep its chain."""
         known = self._anchors.index(anchor) if anchor in self._anchors else len(self._anchors)
-        for generation in range(known, GENERATIONS_MAX):
+        for generation in range(known, self._count_generations()):
             rest = chain_below(await self._make(generation), anchor)
             if rest is not None:
                 self._held[anchor], self._generations[anchor] = rest, generation

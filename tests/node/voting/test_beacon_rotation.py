@@ -114,6 +114,16 @@ async def test_after_a_restart_the_right_chain_is_found(tmp_path: Path, blocks: 
             await proposer.propose()
 
 
+async def test_a_validator_never_runs_out_of_generations(tmp_path, monkeypatch):
+    monkeypatch.setattr(module, "GENERATIONS_MAX", 1)
+    seen = []
+    for _ in range(2):
+        async with open_proposer(tmp_path / "chain") as proposer:
+            for _ in range(3 * LENGTH):
+                seen += registrations(await proposer.propose())
+    assert len(seen) >= 6
+
+
 async def test_a_lost_registration_is_made_again(tmp_path: Path) -> None:
     async with open_proposer(tmp_path / "chain") as proposer:
         while not len(proposer.transactions.mempool):
