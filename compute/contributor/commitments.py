@@ -120,7 +120,7 @@ class CommitmentStore:
 
     def find_last(self, task: TaskId, round: Round) -> CommittedUpdate | None:
         """The newest update of a round, whatever its base. Raises as `find`."""
-        found = self._folder.glob(f"{task.hex()}-{round}-*{_SUFFIX}")
+        found = (path for path in self._kept() if path.name.startswith(f"{task.hex()}-{round}-"))
         newest = max(found, key=_written_ns, default=None)
         return None if newest is None else self._read(newest)
 
@@ -130,8 +130,9 @@ class CommitmentStore:
     def _prune(self) -> None:
         for path in sorted(self._kept(), key=_written_ns)[:-COMMITMENTS_KEPT_MAX]:
             path.unlink()
-            for note in self._folder.glob(f"{path.stem}.*"):
-                note.unlink()
+            for note in self._folder.glob("*"):
+                if note.name.startswith(f"{path.stem}."):
+                    note.unlink()
 
     def _kept(self) -> list[Path]:
         return list(self._folder.glob(f"*{_SUFFIX}"))

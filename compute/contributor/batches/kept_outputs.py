@@ -48,8 +48,10 @@ class KeptOutputs:
         return None
 
     def remove(self, job: JobId) -> None:
-        for path in self._folder.glob(f"*{job.hex()}*"):
-            path.unlink(missing_ok=True)
+        # The id is no part of the pattern, because Python keeps 32,768 compiled patterns.
+        for path in self._folder.glob("*"):
+            if job.hex() in path.name:
+                path.unlink(missing_ok=True)
 
     def remove_old(self) -> None:
         """Remove what no proof closes: drafts from a crash, and jobs that the chain forgot."""

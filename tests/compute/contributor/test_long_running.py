@@ -2,9 +2,11 @@
 
 import ctypes
 import os
+import re
 import time
 from types import SimpleNamespace
 
+from compute.contributor import commitments
 from compute.contributor.batches import kept_outputs
 from compute.contributor.batches.kept_outputs import KeptOutputs
 from compute.contributor.batches.outcomes import AWAITED_MAX, PartOutcomes
@@ -13,6 +15,8 @@ from compute.contributor.standalone.unpaid_parts import OutputKeeper
 from compute.contributor.studies import restoring
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.site import OfferedSite
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from tests.rpc.world import ALICE
 
@@ -42,6 +46,31 @@ async def test_the_output_of_a_job_that_the_chain_forgot_goes_without_a_restart(
     outputs.put(IDS[1], b"its node may be behind")
     await keeper._find_due(EMPTY_CHAIN)
     assert list(outputs.cids()) == [IDS[1]]
+
+
+def test_finished_work_leaves_no_compiled_pattern(tmp_path, monkeypatch):
+    def note_pattern(pattern, *arguments, **options):
+        patterns.append(pattern)
+        return compile_pattern(pattern, *arguments, **options)
+
+    def finish(id):
+        outputs.put(id, b"output")
+        outputs.remove(id)
+        update = commitments.make_committed(id, 0, cid_of(id), b"update")
+        store.save(update)
+        store.save_note(update, "note", b"")
+        assert store.find_last(id, 0) == update
+        assert store.find_last(id, 1) is None
+
+    monkeypatch.setattr(commitments, "COMMITMENTS_KEPT_MAX", 1)
+    outputs, store = KeptOutputs(tmp_path), commitments.CommitmentStore(tmp_path / "updates")
+    patterns, compile_pattern = [], re.compile
+    monkeypatch.setattr(re, "compile", note_pattern)
+    for id in map(sha256, IDS[:3]):
+        patterns.clear()
+        finish(id)
+    assert (patterns, outputs.cids()) == ([], {})
+    assert len(list((tmp_path / "updates").iterdir())) == 2
 
 
 async def test_a_site_forgets_the_studies_that_it_has_never_begun(tmp_path):
