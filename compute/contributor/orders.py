@@ -47,13 +47,13 @@ from p2p_aios.node.work.worker_duties import MaskDuty, find_mask_steps
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.credentials import Signer
-from p2p_aios.sdk.proofs import Trusted
+from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Version
 from p2p_aios.types.block import Header
-from p2p_aios.types.genesis import TESTNET_PREFIX, Genesis, chain_id
+from p2p_aios.types.genesis import TESTNET_PREFIX
 from p2p_aios.types.job_work import HandBackJob, RunJob
 from p2p_aios.types.learning import SubmitTask, is_plain_training
 from p2p_aios.types.learning_work import MaskRound, RevealSlice, TrainRound
@@ -176,6 +176,10 @@ class ChainSource:
     signer: Signer | None = field(default=None, repr=False)
     """Both as for `Client`."""
 
+    @property
+    def is_on_this_machine(self) -> bool:
+        return all(is_loopback(urlsplit(url).hostname or "") for url in (self.url, *self.others))
+
 
 @dataclass(frozen=True, slots=True)
 class ProvenRecord[Record]:
@@ -286,12 +290,7 @@ class ProvenOrders:
 
     async def is_own_testnet(self) -> bool:
         source = self._source
-        if not all(
-            is_loopback(urlsplit(url).hostname or "") for url in (source.url, *source.others)
-        ):
-            return False
-        found, genesis = await (await self.connect()).chain()
-        return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
+        return source.is_on_this_machine and await _is_testnet(source, await self.connect())
 
     async def submitter_of_job(self, asked: RunJob) -> Address | None:
         job = await self.assigned_job(asked)
@@ -429,15 +428,29 @@ class ProvenOrders:
 
 async def _open(source: ChainSource) -> Client:
     """Raises Invalid: `chain_differs`, `checkpoint_malformed`; and as `Client.chain`."""
-    trusted: Trusted | Genesis | None = choose_start(source)
     reach = partial(Client, source.url, source.token, signer=source.signer, ca_file=source.ca_file)
-    if trusted is None:
-        async with reach() as client:
-            trusted = (await client.chain())[1]
-    found = trusted.chain_id if isinstance(trusted, Trusted) else chain_id(trusted)
-    if found != source.chain_id:
-        raise Invalid("chain_differs", f"{source.url} or the checkpoint has chain {found.hex()}")
-    return reach(checked=trusted)
+    async with reach() as plain:
+        trusted = choose_start(source) or trust_genesis((await plain.chain())[1])
+        if (found := trusted.chain_id) != source.chain_id:
+            why = f"{source.url} or the checkpoint has chain {found.hex()}"
+            raise Invalid("chain_differs", why)
+        return reach(checked=await prolong_on_testnet(trusted, source, plain))
+
+
+async def prolong_on_testnet(trusted: Trusted, source: ChainSource, plain: Client) -> Trusted:
+    """Trust a testnet on this machine without a limit, since its validators have one owner.
+
+    It may be off for weeks, and its nodes know the committees of less than a day.
+    Raises as `Client.chain`.
+    """
+    if not trusted.is_lasting and source.is_on_this_machine and await _is_testnet(source, plain):
+        return replace(trusted, is_lasting=True)
+    return trusted
+
+
+async def _is_testnet(source: ChainSource, client: Client) -> bool:
+    found, genesis = await client.chain()
+    return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
 
 
 def choose_start(source: ChainSource) -> Trusted | None:

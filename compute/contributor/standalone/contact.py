@@ -14,7 +14,7 @@ from typing import Final
 
 import trio
 
-from compute.contributor.orders import ChainSource, choose_start
+from compute.contributor.orders import ChainSource, choose_start, prolong_on_testnet
 from compute.contributor.registration import PASSING
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
@@ -78,6 +78,10 @@ class NodeContact:
             raise Invalid(
                 "chain_differs", f"{self.url} or the checkpoint has chain {start.chain_id.hex()}"
             )
+        if trusted is None:
+            async with self._client(None) as plain:
+                with self.patiently(PATIENCE_S_MAX):
+                    start = await prolong_on_testnet(start, self._source, plain)
         return self._client(start)
 
     def open_others(self) -> Iterator[Client]:
@@ -95,6 +99,7 @@ class NodeContact:
         async with self._client(None) as plain:
             with self.patiently(PATIENCE_S_MAX):
                 founders = trust_genesis((await plain.chain())[1])
+                founders = await prolong_on_testnet(founders, self._source, plain)
                 claimed = await plain.checkpoint()
         if founders.chain_id != self._source.chain_id:
             return founders

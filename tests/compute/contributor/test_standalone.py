@@ -5,7 +5,7 @@ The chain is in this process. Bad nodes are real servers in front of it, with on
 
 import subprocess
 import time
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -15,7 +15,7 @@ import numpy as np
 import pytest
 import trio
 
-from compute.contributor.orders import read_trusted
+from compute.contributor.orders import TRUSTED, ChainSource, ProvenOrders, read_trusted
 from compute.contributor.standalone import contact, errands, place, watch
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
@@ -30,7 +30,11 @@ from p2p_aios.ledger.chapters import CLOSED_EDITIONS
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.lookup import read_account, read_job, read_worker
+from p2p_aios.ledger.registry.records import CHAIN
+from p2p_aios.node.genesis import ValidatorKeys, make_genesis
 from p2p_aios.rpc.chain.feed import Feed
+from p2p_aios.sdk.checkpoint import renew_checkpoint
+from p2p_aios.sdk.proofs import trust_genesis
 from p2p_aios.solo.chain import Solo, open_solo
 from p2p_aios.solo.rounds import find_round
 from p2p_aios.system.children import PYTHON
@@ -41,7 +45,7 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import Transaction, transaction_id
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Millis
 from tests.rpc.serving import DEFAULT, serving
-from tests.rpc.world import ALICE, GENESIS, TASK, VALIDATOR, WORKER, register_worker
+from tests.rpc.world import ALICE, GENESIS, OWNER, PEER, TASK, VALIDATOR, WORKER, register_worker
 
 CAROL = KeyPair.from_secret(b"\x33" * 32)
 BASE = write_parameters(initial_parameters(TASK.model, b"base"))
@@ -264,6 +268,27 @@ async def test_an_old_chain_needs_a_checkpoint_or_trust_in_the_first_node(tmp_pa
             await contribute(rig.urls, CAROL, *files, checked=genesis)
         async with rig.contributing():
             assert "without proof" in caplog.text
+
+
+async def test_a_testnet_on_this_machine_is_trusted_at_any_age(tmp_path, caplog):
+    named = make_genesis("testnet-0", GENESIS.params, (ValidatorKeys(OWNER, VALIDATOR, PEER),), {})
+    changes = {"network": named.network, "validators": named.validators}
+    async with open_rig(tmp_path, age_days=15, **changes) as rig:
+        async with rig.contributing():
+            assert "without proof" not in caplog.text
+        folder, genesis = tmp_path / "worker", rig.solo.chain.genesis
+        source = ChainSource(rig.urls[0], None, rig.solo.chain.chain_id, folder)
+        # As a release has stored it, before the machine was off for two weeks.
+        renew_checkpoint(folder / TRUSTED, trust_genesis(genesis))
+        async with await contact.NodeContact(source, CAROL).open(None) as client:
+            assert await client.record(CHAIN)
+        async with aclosing(ProvenOrders(source)) as orders:
+            await orders.wait_proven()
+        renew_checkpoint(folder / TRUSTED, trust_genesis(genesis))
+        remote = replace(source, others=("https://node.invalid",))
+        async with aclosing(ProvenOrders(remote)) as orders:
+            with pytest.raises(Invalid, match="checkpoint_needed"):
+                await orders.wait_proven()
 
 
 def test_it_imports_neither_ray_nor_a_node():
