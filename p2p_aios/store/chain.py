@@ -33,6 +33,7 @@ from p2p_aios.store.pruning import prune
 from p2p_aios.store.snapshot import (
     CHAIN,
     FILLING,
+    LASTING,
     META,
     NODES,
     STALE,
@@ -214,6 +215,15 @@ class ChainStore:
     def finish_filling(self, first: FirstBlock) -> None:
         """Make a block the tip. Raises Invalid(`state_incomplete`) if it has another state."""
         self._write(lambda writer: finish_filling(writer, first))
+
+    def add_lasting(self, transactions: Mapping[bytes, bytes]) -> None:
+        """Keep transactions from before a snapshot, as `dropping.collect_lasting` gives them."""
+
+        def put(writer: Writer) -> None:
+            for id, lasting in sorted(transactions.items()):
+                writer.put(LASTING, id, lasting)
+
+        self._write(put)
 
     def clear(self) -> None:
         """Delete everything, be it a chain or a part of a state."""

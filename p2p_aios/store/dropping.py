@@ -4,7 +4,7 @@ The genesis stays. Blocks go in steps of about a thousand, because a step change
 pages of the tables by height as one block would.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -21,13 +21,14 @@ from p2p_aios.store.snapshot import (
     ROOTS,
     TRANSACTIONS,
     LastingTransaction,
+    Snapshot,
     decode_stored,
     height_key,
 )
 from p2p_aios.store.transaction import Writer
 from p2p_aios.store.writing import mark_gap
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, block_hash
-from p2p_aios.types.receipt import BlockOutcome, Receipt
+from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.transaction import encoded_transaction_id
 from p2p_aios.units import Hash
 
@@ -62,11 +63,9 @@ def drop_history(writer: Writer, kept: KeptHistory, tip: int, new_transactions: 
         block = _read(writer, height)
         heights.append(height_key(height))
         names.append(block_hash(block.header))
-        for index, raw in enumerate(block.transactions):
-            ids.append(encoded_transaction_id(raw, chain))
-            if kept.is_lasting(raw) and (receipts := _receipts(writer, height)):
-                lasting = LastingTransaction(block.header.height, raw, receipts[index])
-                writer.put(LASTING, ids[-1], schema.encode(lasting))
+        ids += (encoded_transaction_id(raw, chain) for raw in block.transactions)
+        for id, lasting in _find_lasting(block, writer.get(OUTCOMES, heights[-1]), kept):
+            writer.put(LASTING, id, lasting)
         if len(ids) >= STEP_TRANSACTIONS + 2 * new_transactions:
             break
     for table in (BLOCKS, OUTCOMES, CERTIFICATES):
@@ -77,16 +76,38 @@ def drop_history(writer: Writer, kept: KeptHistory, tip: int, new_transactions: 
     return True
 
 
+def collect_lasting(snapshot: Snapshot, kept: KeptHistory, last: int) -> dict[bytes, bytes]:
+    """What this store has or will have in `lasting`, of the blocks up to the height `last`."""
+    collected = {
+        id: lasting
+        for id, lasting in snapshot.lasting()
+        if decode_stored(LastingTransaction, lasting, OUTCOME_BYTES_MAX).height <= last
+    }
+    for height, stored, _ in snapshot.blocks(1):
+        if height > last:
+            break
+        block = decode_stored(Block, stored, BLOCK_BYTES_MAX)
+        collected.update(_find_lasting(block, snapshot.read_outcome(height), kept))
+    return collected
+
+
+def _find_lasting(
+    block: Block, outcome: bytes | None, kept: KeptHistory
+) -> Iterator[tuple[bytes, bytes]]:
+    """(id, encoded `LastingTransaction`). The block with which a store began has no outcome."""
+    places = [index for index, raw in enumerate(block.transactions) if kept.is_lasting(raw)]
+    if places and outcome is not None:
+        receipts = decode_stored(BlockOutcome, outcome, OUTCOME_BYTES_MAX).receipts
+        for index in places:
+            raw = block.transactions[index]
+            lasting = LastingTransaction(block.header.height, raw, receipts[index])
+            yield encoded_transaction_id(raw, block.header.chain_id), schema.encode(lasting)
+
+
 def _first_height(writer: Writer, table: str) -> int:
     """After the genesis. 1 if there is none."""
     found = next(writer.items(table, first=height_key(1)), None)
     return 1 if found is None else int.from_bytes(found[0], "big")
-
-
-def _receipts(writer: Writer, height: int) -> tuple[Receipt, ...]:
-    """None are known for the block with which a store began."""
-    stored = writer.get(OUTCOMES, height_key(height))
-    return () if stored is None else decode_stored(BlockOutcome, stored, OUTCOME_BYTES_MAX).receipts
 
 
 def _read(writer: Writer, height: int) -> Block:

@@ -222,6 +222,10 @@ class Snapshot:
         """An encoded `LastingTransaction`."""
         return self._reader.get(LASTING, transaction) if self._reader.has_table(LASTING) else None
 
+    def lasting(self) -> Iterator[tuple[bytes, bytes]]:
+        """(id, encoded `LastingTransaction`) of all that have outlived their blocks."""
+        return self._reader.items(LASTING) if self._reader.has_table(LASTING) else iter(())
+
     def blocks(self, first: int) -> Iterator[tuple[Height, bytes, bytes | None]]:
         """(height, block, certificate or None) from height `first` to the tip, without those
         before `first_height`."""
