@@ -68,8 +68,10 @@ class AssignedJobs:
                     log.info("job %s: handed to the node", asked.job.hex()[:16])
             else:
                 output = await self._agent.in_turn(asked, run)
-        receipt = make_receipt(asked, cid_of(output.blob), output.units)
-        return self._agent.sign(asked.terms, SubmitReceipt(receipt), output.blob)
+        receipt = SubmitReceipt(make_receipt(asked, cid_of(output.blob), output.units))
+        if asked.kind is JobKind.STANDING:
+            self._agent.log.mark_standing(asked.terms.nonce, receipt)
+        return self._agent.sign(asked.terms, receipt, output.blob)
 
     async def _rank_part(self, asked: RunJob) -> tuple[Hashable, tuple[int, int]]:
         """Prove a part, and place it as `rank_part` does. Raises as `Orders`."""

@@ -17,7 +17,6 @@ import trio
 from p2p_aios.errors import AiosError
 from p2p_aios.system.process import ending_signals
 from testnet.ensemble.ensemble import Ensemble, Stages
-from testnet.ensemble.sample_logs import bound_sample_logs
 from testnet.ensemble.state import hold_lock
 from testnet.ensemble.stranded import rescue_stranded
 from testnet.folder.layout import Layout, Plan, read_plan, runtime_folder
@@ -74,7 +73,6 @@ async def _run_until(
         for ender in enders:
             nursery.start_soon(_cancel_after, ender, nursery.cancel_scope)
         nursery.start_soon(rescue_stranded, ensemble)
-        nursery.start_soon(bound_sample_logs, ensemble.layout, ensemble.plan)
         if watch is not None:
             nursery.start_soon(watch, ensemble)
         try:

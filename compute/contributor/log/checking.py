@@ -3,7 +3,7 @@
 The proven nonce of an account counts its transactions. Once a transaction is proven for each lower
 nonce, no node can hide another one. A light client proves only recent blocks. So a contributor
 proves its transactions while it runs, and a later check relies on that where it has to, and for
-the signs of life, of which a year has 100,000.
+the signs of life, of which a year has 100,000, and the old receipts of standing work.
 """
 
 import json
@@ -25,6 +25,7 @@ from compute.contributor.log.kinds import (
     read_message,
 )
 from compute.contributor.log.listing import format_time, read_beginning
+from compute.contributor.log.standing import count_missing, drop_standing, read_dropped
 from compute.contributor.log.store import SiteLog
 from compute.contributor.log.studies import AnsweredStudies, check_studies
 from p2p_aios.crypto.keys import address_of, parse_address
@@ -38,7 +39,7 @@ from p2p_aios.units import Address, Hash
 
 PAUSE_S: Final = 30.0
 RECENT_MAX: Final = 1024
-"""How many transactions a running contributor looks back."""
+"""How many transactions a running contributor looks back. Among these, it keeps all receipts."""
 
 logger = logging.getLogger(__name__)
 
@@ -76,15 +77,19 @@ async def check_log(log: SiteLog, client: Client) -> LogCheck:
     if any(block > header.height for block, _ in earlier.values()):
         raise Unavailable("answer_stale", "the node is behind the log; ask another one")
     signs = {nonce for nonce, (_, message) in earlier.items() if message.kind == SIGN_OF_LIFE}
-    proven = await _prove(log, client, address, set(range(account.nonce)) - signs, sys.maxsize)
+    unasked = signs | read_dropped(log)
+    proven = await _prove(log, client, address, set(range(account.nonce)) - unasked, sys.maxsize)
     check = LogCheck(header.height, format_time(header.timestamp_ms // 1000), account.nonce)
     included, signed = _read_included(log), dict(log.run("SELECT nonce, id FROM signed"))
     entries = {row[1]: row for row in log.run("SELECT * FROM entries")}
-    check.proven_now, check.proven_earlier = len(proven), len(earlier.keys() - proven)
+    dropped = read_dropped(log)  # Last, because the contributor may drop more meanwhile.
+    check.proven_now, check.proven_earlier = len(proven), len((earlier.keys() | dropped) - proven)
     # The chain can show that there was a log before this one.
     logged = (nonce for nonce, (_, message) in included.items() if message.kind in ALWAYS_LOGGED)
     first_nonce = min([account.nonce if first_nonce is None else first_nonce, *logged])
     for nonce in range(account.nonce):
+        if nonce in dropped:
+            continue
         is_before = nonce < first_nonce
         if nonce not in included:
             check.unproven += 1
@@ -100,10 +105,9 @@ async def check_log(log: SiteLog, client: Client) -> LogCheck:
             check.mismatches.append(f"the log lacks what block {block} has: {LABELS[kind]}")
         elif entries[digest][1:7] != message or (nonce in earlier and earlier[nonce][0] != block):
             check.mismatches.append(f"entry {entries[digest][0]} differs from block {block}")
-    if max(earlier, default=-1) >= account.nonce:
+    if max(earlier.keys() | dropped, default=-1) >= account.nonce:
         check.mismatches.append("the log names more transactions than the chain has")
-    ((removed,),) = log.run("SELECT (SELECT max(seq) FROM sqlite_sequence) - count(*) FROM entries")
-    if removed:
+    if removed := count_missing(log):
         check.mismatches.append(f"the numbers of the entries have gaps: {removed} removed")
     shown = {message.digest for _, message in included.values()}
     for number, digest, kind, *_ in entries.values():
@@ -133,6 +137,7 @@ async def keep_blocks(
             if count != tried:
                 with suppress(Invalid), log.understanding():  # An open network has no names.
                     log.add_names(label_members(await learn_names(client)))
+                drop_standing(log, count - RECENT_MAX)
             tried = count
         except (Invalid, Unavailable) as fault:
             logger.debug("the log's blocks are not proven yet: %s", fault)

@@ -1,7 +1,8 @@
 """The log on disk. An entry is durable before its message leaves, and is never changed.
 
 `Agent.sign` is the only place that signs, and only `DutyPerformer` and `ConfidentialParts` upload.
-All write here first. SQLite makes each write whole or absent, also after a crash.
+All write here first. SQLite makes each write whole or absent, also after a crash. Only the module
+`standing` removes entries.
 """
 
 import json
@@ -42,12 +43,16 @@ CREATE TABLE IF NOT EXISTS entries (
     digest, kind, request, step, cid, detail, time_s, bytes, note);
 CREATE TABLE IF NOT EXISTS signed (nonce, id, entry, PRIMARY KEY (nonce, id)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS included (nonce INTEGER PRIMARY KEY, id, block, message);
+CREATE TABLE IF NOT EXISTS standing (nonce, digest, PRIMARY KEY (nonce, digest)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS dropped (first, last INTEGER PRIMARY KEY, entries);
 CREATE INDEX IF NOT EXISTS notes_by_request ON notes (request, step);
 CREATE INDEX IF NOT EXISTS entries_by_request ON entries (request, kind, step);
 CREATE INDEX IF NOT EXISTS entries_by_cid ON entries (cid);
 COMMIT;
 """
-"""`signed` has each attempt to send an entry, and `included` what proofs have shown of the key."""
+"""`signed` has each attempt to send an entry, and `included` what proofs have shown of the key.
+`standing` marks the recent receipts of standing work, and `dropped` has the nonces of the old ones.
+"""
 
 
 class SiteLog:
@@ -114,7 +119,7 @@ class SiteLog:
             return dict(json.loads(self._find_note(work.hex(), step)[1]))
 
     def record(self, message: SentMessage, size_bytes: int) -> None:
-        with self._using():
+        with self.using():
             self._enter(message, size_bytes)
 
     def record_action(
@@ -122,18 +127,23 @@ class SiteLog:
     ) -> None:
         """Before it is signed. noted_as: the id of its notes, if not that of its request.
         more_bytes: of the chunks or files that the blob names, and that leave with it."""
-        with self._using():
+        with self.using():
             size = _size_of(action, [blob]) + more_bytes
             self._enter(read_message(action), size, noted_as.hex())
 
     def record_signed(self, signed: CheckedTransaction, blobs: Sequence[bytes]) -> None:
         action, nonce = signed.body.action, signed.body.nonce
-        with self._using() as database:
+        with self.using() as database:
             entry = self._enter(read_message(action), _size_of(action, blobs))
             attempt = nonce, signed.id.hex(), entry
             database.execute("INSERT OR IGNORE INTO signed VALUES (?, ?, ?)", attempt)
             first = "UPDATE site SET first_nonce = :n WHERE first_nonce IS NULL OR first_nonce > :n"
             database.execute(first, {"n": nonce})
+
+    def mark_standing(self, nonce: int, receipt: Action) -> None:
+        """Note that this is the receipt of standing work, which the log does not keep for ever."""
+        digest = read_message(receipt).digest
+        self.run("INSERT OR IGNORE INTO standing VALUES (?, ?)", nonce, digest)
 
     def record_blob(self, blob: bytes, known: Cid | None = None) -> None:
         """Usually the entry of an action names it already."""
@@ -142,7 +152,7 @@ class SiteLog:
             self.record(SentMessage(cid, "Blob", cid=cid), len(blob))
 
     def run(self, statement: str, *values: Any) -> list[Any]:
-        with self._using() as database:
+        with self.using() as database:
             return database.execute(statement, values).fetchall()
 
     @contextmanager
@@ -178,7 +188,7 @@ class SiteLog:
         return notes[0] if notes else (None, "{}")
 
     @contextmanager
-    def _using(self) -> Iterator[sqlite3.Connection]:
+    def using(self) -> Iterator[sqlite3.Connection]:
         """What the block writes is on disk at its end."""
         try:
             with self._turn, self._open() as database:

@@ -11,32 +11,41 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 
+import numpy as np
 import pytest
 import trio
 
 from compute import contributor
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.assigned_jobs import AssignedJobs
 from compute.contributor.log import checking
 from compute.contributor.log.kinds import LABELS, SentMessage
 from compute.contributor.log.listing import format_epsilon, read_entries, summarize, write_csv
+from compute.contributor.log.standing import count_missing, read_dropped
 from compute.contributor.log.store import LOG, SiteLog
 from compute.contributor.refusals import NEUTRAL
 from compute.contributor.requests import default_answers
+from compute.exact.shard import make_shard, write_shard
+from compute.receipts import make_receipt
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import format_cid
+from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk import Client
 from p2p_aios.types.action import Action
+from p2p_aios.types.compute import EvaluateArguments, JobKind, StandingArguments, SubmitReceipt
 from p2p_aios.types.gateway import AgentCall
 from p2p_aios.types.history import AccountHistory, HistoryEntry, HistoryPlace
 from p2p_aios.types.learning import DecideTask
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.sites import DescribeSite, ReportPresence
 from p2p_aios.types.studies import StudyStatus
-from p2p_aios.units import ZERO_HASH
+from p2p_aios.types.transaction import check_transaction
+from p2p_aios.units import AIOS, ZERO_HASH
 from tests.compute.contributor import test_agent as asking
 from tests.compute.contributor.test_charging import JOB
 from tests.compute.contributor.test_masked_rounds import FIRST, hospitals
@@ -47,6 +56,9 @@ from tests.rpc.world import ALICE
 
 SOURCES = {path: path.read_text() for path in Path(contributor.__file__).parent.rglob("*.py")}
 POLICY = Policy(asking.CHAIN, asking.FEE_MAX, asking.KINDS)
+BLOBS = (asking.BASE, write_shard(make_shard(np.zeros((4, 3), np.float32), np.arange(4) % 2)))
+EVALUATION = asking.receipt_for(JobKind.EVALUATE, EvaluateArguments(asking.SPEC), BLOBS)
+STANDING = asking.receipt_for(JobKind.STANDING, StandingArguments(ZERO_HASH, 0), ())
 
 
 def test_one_place_signs_and_one_uploads():
@@ -249,3 +261,44 @@ async def test_a_sign_of_life_is_counted_and_proven_once_and_shows_a_deleted_log
             rig.first.history = partial(history, rig)
             (anew := SiteLog(tmp_path / "anew", CAROL.address)).record_blob(b"begins it")
             assert len((await checking.check_log(anew, client)).mismatches) == 4
+
+
+async def test_old_receipts_of_standing_work_go_and_the_check_still_holds(tmp_path, monkeypatch):
+    async def deliver(nonce):
+        """Somebody has ordered the third job. The last one is signed three times."""
+        job = EVALUATION if nonce == 2 else STANDING
+        like = SubmitReceipt(make_receipt(job, cid_of(b""), 2**40))
+        terms = choose_terms(chain, genesis.params, rig.solo.chain.tip.height, nonce, like)
+        asked = replace(job, worker=CAROL.address, terms=terms, job=sha256(b"%d" % min(nonce, 6)))
+        raw = (await jobs.run(asked, BLOBS[: len(job.inputs)])).answer.raw
+        await rig.solo.finalize([check_transaction(raw, chain, RULEBOOK.vocabulary)])
+
+    async def connect():
+        return client
+
+    monkeypatch.setattr(checking, "PAUSE_S", 0.01)
+    monkeypatch.setattr(checking, "RECENT_MAX", 2)
+    async with open_rig(tmp_path) as rig, Client(rig.urls[0]) as plain:
+        chain, genesis = await plain.chain()
+        agent = Agent(CAROL, replace(POLICY, chain_id=chain, fee_max=AIOS), None, tmp_path, None)
+        jobs, log = AssignedJobs(agent), agent.log
+        async with Client(rig.urls[0], checked=genesis) as client, trio.open_nursery() as nursery:
+            nursery.start_soon(checking.keep_blocks, log, CAROL.address, connect)
+            for nonce in range(9):
+                await deliver(nonce)
+                await rig.until(partial(log.run, "SELECT 1 FROM included WHERE nonce = ?", nonce))
+            await rig.until(lambda: read_dropped(log) == {0, 1, 3, 4, 5, 6})
+            assert [entry.entry for entry in read_entries(log)] == [3, 7]
+            assert {entry.epsilon for entry in read_entries(log)} == {"uses no rows"}
+            assert [len(log.run(f"SELECT * FROM {it}")) for it in ("dropped", "notes")] == [2, 2]
+            check = await checking.check_log(log, client)
+            assert (check.is_complete, check.proven_now, check.proven_earlier) == (True, 3, 6)
+            log.run("DELETE FROM entries WHERE entry = 3")
+            assert "1 removed" in (await checking.check_log(log, client)).mismatches[-1]
+            nursery.cancel_scope.cancel()
+
+
+def test_a_log_of_an_earlier_release_has_dropped_nothing(tmp_path):
+    (log := SiteLog(tmp_path, CAROL.address)).record_blob(b"begins it")
+    log.run("DROP TABLE dropped")
+    assert (read_dropped(SiteLog(tmp_path)), count_missing(SiteLog(tmp_path))) == (set(), 0)
