@@ -22,6 +22,7 @@ from p2p_aios.node.founding import (
 )
 from p2p_aios.node.guest_folder import begin_guest_folder, finish_guest_folder, use_own_node
 from p2p_aios.node.identity import load_identity
+from p2p_aios.node.joining.lasting import copy_lasting
 from p2p_aios.node.operating import (
     prepare_registration,
     read_address,

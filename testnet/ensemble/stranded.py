@@ -10,13 +10,11 @@ import logging
 import math
 import shutil
 import subprocess
-from contextlib import closing
-from pathlib import Path
 from typing import Final
 
 import trio
 
-from p2p_aios.errors import AiosError, require
+from p2p_aios.errors import AiosError
 from p2p_aios.system.children import python_command
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.logs import tail
@@ -67,7 +65,7 @@ async def _rescue_one(ensemble: Ensemble) -> None:
 
 async def _skip_ahead(ensemble: Ensemble, node: ServiceProcess, source: NodePlan) -> None:
     """source: the node that gives the checkpoint and the lasting transactions."""
-    from p2p_aios.node.config import load_config
+    from p2p_aios.node.api import copy_lasting, load_config
     from testnet.faults import kept_down
 
     name = node.spec.name
@@ -88,32 +86,9 @@ async def _skip_ahead(ensemble: Ensemble, node: ServiceProcess, source: NodePlan
         while node.phase is ServicePhase.RUNNING:
             await trio.sleep(POLL_S)
         await run("snapshot", str(checkpoint), "--config", str(config_file))
-        source_file = ensemble.layout.node(source.name) / "config.toml"
-        await trio.to_thread.run_sync(_copy_lasting, source_file, config_file)
+        source_config = load_config(ensemble.layout.node(source.name) / "config.toml")
+        await trio.to_thread.run_sync(copy_lasting, source_config, config)
     checkpoint.unlink()
     if config.store.keep_history_days not in (None, math.inf):  # It would drop these blocks, too.
         for earlier in set(config.node.data.glob("until-*")) - users_folders:
             shutil.rmtree(earlier)
-
-
-def _copy_lasting(source_file: Path, target_file: Path) -> None:
-    """The files are the configurations of a running node, and of a stopped one."""
-    from p2p_aios.ledger.chapters import RULEBOOK
-    from p2p_aios.node.chain.keeping import kept_history
-    from p2p_aios.node.config import load_config
-    from p2p_aios.node.identity import load_genesis
-    from p2p_aios.store.chain import ChainStore
-    from p2p_aios.store.dropping import collect_lasting
-    from p2p_aios.store.reading import open_reading
-    from p2p_aios.types.genesis import chain_id
-
-    source, target = load_config(source_file).node, load_config(target_file).node
-    genesis = load_genesis(target.genesis)
-    kept = require(kept_history(0, genesis.params, RULEBOOK), "it is not for ever")
-    with (
-        ChainStore.open(target.data / "chain", chain_id(genesis)) as store,
-        closing(open_reading(source.data / "chain")) as reading,
-        reading.snapshot() as snapshot,
-    ):
-        tip = require(store.tip(), "the snapshot is complete")
-        store.add_lasting(collect_lasting(snapshot, kept, tip.height))

@@ -26,7 +26,7 @@ async def test_blocks_that_the_user_has_moved_aside_stay(tmp_path, monkeypatch):
 
     monkeypatch.setattr(trio, "run_process", run_process)
     monkeypatch.setattr("testnet.faults.kept_down", lambda *_: nullcontext())
-    monkeypatch.setattr(stranded, "_copy_lasting", lambda *_: None)
+    monkeypatch.setattr("p2p_aios.node.api.copy_lasting", lambda *_: None)
     spec = SimpleNamespace(name="node-0", environment={})
     node = SimpleNamespace(spec=spec, phase=ServicePhase.STARTING)
     await stranded._skip_ahead(SimpleNamespace(layout=layout, plan=plan), node, plan.nodes[0])
