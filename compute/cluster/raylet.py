@@ -55,10 +55,11 @@ START_SETTINGS: Final = {
     "RAY_DASHBOARD_SUBPROCESS_MODULE_WAIT_READY_TIMEOUT": "300",
     # `parent_watch` has lowered the priority already. With 15 more, workers would starve.
     "RAY_worker_niceness": "0",
-    # The head would remember 100,000 of each, and standing work adds tasks for ever.
-    "RAY_task_events_max_num_task_in_gcs": "2000",
-    "RAY_maximum_gcs_destroyed_actor_cached_count": "200",
-    "RAY_maximum_gcs_dead_worker_cached_count": "200",
+    # The head would remember 100,000 or more of each, and standing work adds tasks for ever.
+    "RAY_task_events_max_num_task_in_gcs": "500",
+    "RAY_task_events_max_dropped_task_attempts_tracked_per_job_in_gcs": "500",
+    "RAY_maximum_gcs_destroyed_actor_cached_count": "32",
+    "RAY_maximum_gcs_dead_worker_cached_count": "32",
 }
 """The user's environment can change them."""
 LEAN_SETTINGS: Final = {

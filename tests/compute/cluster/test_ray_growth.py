@@ -33,7 +33,9 @@ def test_a_head_remembers_few_ended_processes(tmp_path):
     config = RayletConfig(tmp_path, "127.0.0.1", tmp_path / "token", tmp_path / "log", 1)
     environment = raylet_environment(config)
     for ended in ("destroyed_actor", "dead_worker"):
-        assert int(environment[f"RAY_maximum_gcs_{ended}_cached_count"]) <= 1000
+        assert int(environment[f"RAY_maximum_gcs_{ended}_cached_count"]) <= 100
+    for tasks in ("num_task", "dropped_task_attempts_tracked_per_job"):
+        assert int(environment[f"RAY_task_events_max_{tasks}_in_gcs"]) <= 1000
 
 
 def test_the_log_monitor_forwards_all_lines_and_closes_the_files(tmp_path):
