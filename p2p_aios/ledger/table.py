@@ -4,11 +4,11 @@ The prefix of a removed table is never used again.
 """
 
 from collections.abc import Callable
-from functools import lru_cache
 from typing import Annotated, Any, Final
 
 from p2p_aios.codec import cbor
 from p2p_aios.codec.limits import Range
+from p2p_aios.codec.remembering import remember_decoded
 from p2p_aios.codec.trusted import passage
 from p2p_aios.errors import Corrupt, Invalid, invariant
 from p2p_aios.lazy_dataclass import dataclass
@@ -89,7 +89,7 @@ def table[Record](
         prefix,
         kind,
         encode,
-        lru_cache(remembered)(decode) if remembered else decode,
+        remember_decoded(decode, remembered) if remembered else decode,
         holds,
         holds_encoded,
     )

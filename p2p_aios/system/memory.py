@@ -11,6 +11,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Final
 
+from p2p_aios.codec.remembering import forget_decoded
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.system.copies.folder import count_mapped_bytes
 from p2p_aios.system.cores import list_groups, read_setting
@@ -59,6 +60,7 @@ def release_regularly() -> None:
     def release_for_ever() -> None:
         while True:
             time.sleep(RELEASE_S)
+            forget_decoded()
             release_memory()
 
     Thread(target=release_for_ever, name="releasing", daemon=True).start()

@@ -51,3 +51,22 @@ memory.release_regularly()
 assert collected.wait(60)
 """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_decoded_records_do_not_pile_up_in_a_quiet_program():
+    program = """
+import threading
+from p2p_aios.ledger.compute.records import WORKER_INDEX, WorkerIndex
+from p2p_aios.system import memory
+
+stored = WORKER_INDEX.encode(WorkerIndex(()))
+first = WORKER_INDEX.decode(stored)
+assert WORKER_INDEX.decode(stored) is first
+released = threading.Event()
+memory.RELEASE_S, memory.release_memory = 0.01, released.set
+memory.release_regularly()
+assert released.wait(60)
+again = WORKER_INDEX.decode(stored)
+assert again == first and again is not first
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)

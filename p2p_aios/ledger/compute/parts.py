@@ -1,10 +1,11 @@
 """The parts of a batch: jobs that are paid only after their audit (docs/concepts/batches.md)."""
 
 from dataclasses import replace
-from functools import lru_cache
+from functools import partial
 from typing import Final
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.remembering import remember_decoded
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.compute import legacy_parts
@@ -43,7 +44,7 @@ def encode_part(part: EnginePart) -> bytes:
     return legacy_parts.encode_part(part) or schema.encode(part)
 
 
-@lru_cache(DECODED_PARTS_MAX)
+@partial(remember_decoded, count_max=DECODED_PARTS_MAX)
 def decode_part(arguments: bytes) -> EnginePart:
     """Decode the arguments of a part, in either form. Raises Invalid(`arguments_malformed`)."""
     if not _names_engine(arguments):
