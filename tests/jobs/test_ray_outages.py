@@ -1,12 +1,15 @@
 """A real worker gets no parts while its Ray is down. Its actors are plain processes here."""
 
-from contextlib import nullcontext
+from contextlib import AsyncExitStack, nullcontext
+from threading import Event
 from types import SimpleNamespace
 
 import pytest
+import trio
 
 from compute.contributor import outages
 from compute.contributor.api import OwnHead
+from compute.contributor.cluster_state import ClusterState, OwnCluster
 from compute.contributor.pool.process import WorkPool
 from compute.contributor.standalone import running
 from p2p_aios.ledger.compute.presence import absence_of
@@ -28,6 +31,21 @@ def machine(monkeypatch):
     monkeypatch.setattr(running, "_use_runner", lambda *_: None)
     monkeypatch.setattr(outages, "LOOK_S", 0.05)
     return MovingMachine(monkeypatch)
+
+
+async def test_a_starting_worker_waits_for_a_busy_cluster(tmp_path, monkeypatch, caplog):
+    async def free_a_core():
+        while caplog.text.count("this worker waits for one") < 3:
+            await trio.sleep(0.01)
+        is_free.set()
+
+    is_free, state = Event(), ClusterState(tmp_path, OwnCluster("127.0.0.2:1"))
+    monkeypatch.setattr(running, "REMINDER_S", 0.01)
+    monkeypatch.setattr(running.ClusterRunner, "__call__", lambda *_: is_free.wait(60))
+    async with AsyncExitStack() as stack, trio.open_nursery() as nursery:
+        nursery.start_soon(free_a_core)
+        await running._await_runner(stack, state, "cpu")
+        assert is_free.is_set()
 
 
 def test_parts_wait_for_a_worker_whose_address_is_gone(net, aios, machine):

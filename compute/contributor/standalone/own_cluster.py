@@ -28,7 +28,6 @@ from compute.contributor.piped_child import POLL_S, PipedChild
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.types.gateway import error_of, failure_of
 
-JOINING_S_MAX: Final = 90.0
 WINDOW_CALLS: Final = 16
 """The most calls of one `map` that are on the cluster at once."""
 
@@ -106,20 +105,18 @@ class ClusterRunner:
 
 @asynccontextmanager
 async def open_runner(state: ClusterState, device: str) -> AsyncIterator[ClusterRunner]:
-    """Raises Unavailable: `head_unreachable`, `ray_token_missing`, `ray_failed`."""
+    """Wait until the cluster works. Other tasks or programs may keep it busy for long.
+
+    Raises Unavailable: `head_unreachable`, `ray_token_missing`, `ray_failed`.
+    """
     with closing(ClusterRunner(state.cluster, device)) as runner:
         state.add_follower(runner.follow)
-        with trio.move_on_after(JOINING_S_MAX) as joining:
-            # A first piece of work shows that the cluster can run AIOS, and loads its modules.
-            await trio.to_thread.run_sync(
-                runner,
-                _warm_up,
-                abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
-            )
-        if joining.cancelled_caught:
-            raise Unavailable(
-                "ray_failed", f"no machine of {state.cluster.address} has a free processor or GPU"
-            )
+        # A first piece of work shows that the cluster can run AIOS, and loads its modules.
+        await trio.to_thread.run_sync(
+            runner,
+            _warm_up,
+            abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
+        )
         yield runner
 
 

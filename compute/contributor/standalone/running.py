@@ -1,7 +1,9 @@
 """Gets the work of a site or examiner over the RPC of its nodes."""
 
+import logging
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from typing import Final
 
 import trio
 
@@ -36,6 +38,11 @@ from p2p_aios.sdk.names import keep_names
 from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount
+
+REMINDER_S: Final = 90.0
+"""Time between two warnings that a starting worker still waits for its Ray cluster."""
+
+log = logging.getLogger(__name__)
 
 
 async def work_over_rpc(site: RunningSite, cluster: OwnCluster | OwnHead | None) -> None:
@@ -100,8 +107,7 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
         if not is_worker:
             await trio.sleep_forever()
         if coming.state is not None:
-            opening = open_runner(coming.state, policy.consent.device)
-            _use_runner(agent, await stack.enter_async_context(opening))
+            _use_runner(agent, await _await_runner(stack, coming.state, policy.consent.device))
         is_for_studies = policy.studies.kinds and any(has_images(o.place) for o in origins)
         if len(origins) != 1 or policy.needs_approval or is_for_studies:
             _leave_unread(agent, origins, policy)
@@ -113,6 +119,24 @@ async def _run(site: RunningSite, coming: ComingCluster) -> None:
         if site.config.is_registered:
             await place.begin(await site.make_ready(), policy.batches)
         await trio.sleep_forever()
+
+
+async def _await_runner(stack: AsyncExitStack, state: ClusterState, device: str) -> ClusterRunner:
+    """Open it in the stack, and remind the owner while that takes long. Raises as `open_runner`."""
+
+    async def remind() -> None:
+        while True:
+            await trio.sleep(REMINDER_S)
+            log.warning(
+                "no machine of %s has had a free processor or GPU yet; this worker waits for one",
+                state.cluster.address,
+            )
+
+    async with open_tasks() as nursery:
+        nursery.start_soon(remind)
+        runner = await stack.enter_async_context(open_runner(state, device))
+        nursery.cancel_scope.cancel()
+    return runner
 
 
 async def _leave_with_address(state: ClusterState) -> None:
