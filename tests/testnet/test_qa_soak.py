@@ -30,7 +30,7 @@ from testnet.lab.qa.soak.accounting import BoughtJob, ChainTally
 from testnet.lab.qa.soak.cast import Role
 from testnet.lab.qa.soak.faults import HOLD_S_MAX, LANES, schedule_faults
 from testnet.lab.qa.soak.processes import name_program
-from testnet.lab.qa.soak.sampling import check_growth, compare_quarters
+from testnet.lab.qa.soak.sampling import ProcessSample, check_growth, compare_quarters
 from testnet.lab.qa.soak.shifted_clock import install_clock, shift_clock
 from tests.testnet.test_qa import MACHINE
 
@@ -197,6 +197,16 @@ def test_growth_is_judged_for_lasting_processes_in_a_long_run():
         *("validator: validator from 114.5 to 135.0", "validator: RPC from 10.0 to 12.1")
     ]
     assert short.checks == {}
+
+
+def test_the_mapped_pages_of_a_growing_database_are_shown_but_no_leak():
+    result = soaked(7200)
+    result.series["processes"] = [
+        ProcessSample(*row)._replace(heap_mib=80, files=9) for row in result.series["processes"]
+    ]
+    check_growth(result)
+    assert not any(result.checks.values())
+    assert "114.5 → 135.0 (1.18) | 80.0 → 80.0 (1.00)" in write_page([result], {})
 
 
 def test_the_report_has_plots_for_each_role_and_the_ratios():

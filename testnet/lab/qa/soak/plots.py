@@ -21,7 +21,7 @@ PLOTS: Final = {f"soak-{role}s": role for role in Role}
 """The names of the plots of processes."""
 WIDTH_INCHES: Final = 12.0
 ROW_INCHES: Final = 1.9
-MEASURES: Final = {"memory_mib": "memory (PSS), MiB", "files": "open files", "threads": "threads"}
+MEASURES: Final = {"heap_mib": "memory (heap), MiB", "files": "open files", "threads": "threads"}
 HARM_COLOURS: Final = {
     Harm.KILL: "#d62728",
     Harm.PAUSE: "#ff9f1c",

@@ -19,7 +19,7 @@ INTRODUCTION: Final = f"""Four validators, two workers on Ray, three sites and t
     at the tip, a worker has delivered a new part, a site has answered a study, or a hub answers. So
     it includes the wait for work. Memory is the proportional set size (PSS), and *heap* is the
     memory that is no file. The disk is that of a host's folders. In a run of at least
-    {JUDGED_S_MIN:,} s, the mean memory and open files of a process in the last quarter may be
+    {JUDGED_S_MIN:,} s, the mean heap and open files of a process in the last quarter may be
     {GROWTH_MAX} times those in the second. A shorter run only shows the ratios, because its
     programs still warm up."""
 

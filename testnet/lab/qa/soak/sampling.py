@@ -91,11 +91,15 @@ def compare_quarters(result: TrialFindings) -> list[ProcessGrowth]:
 
 
 def check_growth(result: TrialFindings) -> None:
-    """Judge memory and open files, if the run is long enough."""
+    """Judge the heap and the open files, if the run is long enough.
+
+    The PSS also has the pages of a node's database that it has read. Those are Linux's cache of a
+    file that grows with each job, and give way when memory is needed.
+    """
     if result.seconds < JUDGED_S_MIN:
         return
     growths = compare_quarters(result)
-    for title, measure in (("memory", "memory_mib"), ("number of open files", "files")):
+    for title, measure in (("heap", "heap_mib"), ("number of open files", "files")):
         grown = []
         for growth in growths:
             second, last = getattr(growth, measure)
