@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import IO, Any, Final
 
 from compute.contributor.log.kinds import LABELS, REASONS, WITHOUT_ROWS
+from compute.contributor.log.standing import read_standing
 from compute.contributor.log.store import SiteLog
 from compute.privacy.budget import DELTA, epsilon_of, qualify_epsilon
 from p2p_aios.errors import Invalid, Unavailable
@@ -16,6 +17,8 @@ from p2p_aios.types.privacy import UNBOUNDED
 
 NO_ROWS: Final = "uses no rows"
 REASON_ONLY: Final = "only a decision"
+STANDING: Final = "standing"
+"""Stands for an id. All standing work shares one line, so that it does not bury the real jobs."""
 SUMMARY_TITLES: Final = ("id", "approval", "last", "submitter", "table", "entries", "bytes", "ε")
 ENTRY_TITLES: Final = ("entry", "time", "what", "step", "version", "rows", "bytes", "ε", "block")
 
@@ -51,6 +54,7 @@ class SiteEntry:
     """Of its round. Where none was noted, no ε is claimed."""
     is_strict: bool = field(default=True, repr=False)
     """Whether the rows were read so that its ε is a guarantee."""
+    is_standing: bool = field(default=False, repr=False)
 
     def values(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in _FIELDS}
@@ -75,9 +79,14 @@ def read_beginning(log: SiteLog) -> tuple[str, str, int | None]:
 
 
 def find_request(log: SiteLog, text: str) -> str:
-    """text: `site`, or how an id or approval begins. Raises Invalid(`unknown_site_request`)."""
+    """text: `site`, `standing`, or how an id or approval begins.
+
+    Raises Invalid(`unknown_site_request`).
+    """
     if text == "site":
         return ""
+    if text == STANDING:
+        return STANDING
     start, notes = text.lower(), log.run("SELECT request, facts FROM notes")
     ids = {id for (id,) in log.run("SELECT DISTINCT request FROM entries") if id.startswith(start)}
     ids |= {id for id, facts in notes if json.loads(facts).get("approval", "").startswith(start)}
@@ -90,18 +99,23 @@ def find_request(log: SiteLog, text: str) -> str:
 
 def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:
     """The oldest first. request: only those with this id; empty for those of no request."""
+    if request == STANDING:
+        return [entry for entry in read_entries(log) if entry.is_standing]
     rows = log.run("SELECT * FROM entries WHERE request = coalesce(?, request)", request)
+    standing = read_standing(log)
     parse = lru_cache(json.loads)
     notes = dict(log.run("SELECT note, facts FROM notes"))
     first = "SELECT entry, min(block), id, count(*) FROM signed JOIN included USING (nonce, id)"
     places = {entry: place for entry, *place in log.run(f"{first} GROUP BY entry")}
     entries = []
-    for number, _, kind, work, step, cid, detail, time_s, size, note in rows:
+    for number, digest, kind, work, step, cid, detail, time_s, size, note in rows:
         what = LABELS.get(kind, kind) + (f": {detail}" if detail else "")
         sent = {"request": work, "step": step, "bytes": size, "cid": cid}
         facts = parse(notes.get(note, "{}"))
         entry = SiteEntry(entry=number, time=format_time(time_s), what=what, **sent, **facts)
         entry.block, entry.transaction, times = places.get(number, (None, "", 0))
+        if digest in standing:
+            entry.is_standing, entry.what = True, f"{what}: standing work"
         if times > 1:
             entry.what += f" ({times:,} times)"
         if kind in WITHOUT_ROWS or (kind in REASONS and entry.cost == UNBOUNDED):
@@ -117,7 +131,7 @@ def summarize(entries: Sequence[SiteEntry]) -> dict[str, list[str]]:
     """The cells below `SUMMARY_TITLES`, by request, the latest first."""
     groups: dict[str, list[SiteEntry]] = {}
     for entry in reversed(entries):
-        groups.setdefault(entry.request, []).append(entry)
+        groups.setdefault(STANDING if entry.is_standing else entry.request, []).append(entry)
     summary = {}
     for request, group in groups.items():
         last, size = group[0], sum(entry.bytes for entry in group)
@@ -137,6 +151,7 @@ def describe_entries(entries: Sequence[SiteEntry]) -> dict[str, str]:
     names = ("request", "approval", "approver", "purpose", "submitter", "table", "version")
     values = {name: [getattr(entry, name) for entry in entries] for name in names}
     values["submitter"] = [entry.submitter_name or entry.submitter for entry in entries]
+    values["request"] = [STANDING if entry.is_standing else entry.request for entry in entries]
     values["columns"] = [column for entry in entries for column in entry.columns]
     values["derived"] = [entry.derived for entry in entries]
     values["discloses"] = [entry.discloses for entry in entries]

@@ -32,22 +32,28 @@ def drop_standing(log: SiteLog, below: int) -> None:
         database.execute("DELETE FROM standing WHERE nonce < ?", (below,))
 
 
+def read_standing(log: SiteLog) -> set[str]:
+    """Read the digests of the receipts that are still there. Raises as `SiteLog`."""
+    rows = log.run("SELECT digest FROM standing") if _has_tables(log) else []
+    return {digest for (digest,) in rows}
+
+
 def read_dropped(log: SiteLog) -> set[int]:
     """Read the nonces of the dropped receipts. Raises as `SiteLog`."""
-    ranges = log.run("SELECT first, last FROM dropped") if _has_ranges(log) else []
+    ranges = log.run("SELECT first, last FROM dropped") if _has_tables(log) else []
     return {nonce for first, last in ranges for nonce in range(first, last + 1)}
 
 
 def count_missing(log: SiteLog) -> int:
     """Count the entries that somebody else has removed. Raises as `SiteLog`."""
     gaps = "SELECT coalesce((SELECT max(seq) FROM sqlite_sequence), 0) - count(*)"
-    dropped = "(SELECT coalesce(sum(entries), 0) FROM dropped)" if _has_ranges(log) else "0"
+    dropped = "(SELECT coalesce(sum(entries), 0) FROM dropped)" if _has_tables(log) else "0"
     ((missing,),) = log.run(f"{gaps} - {dropped} FROM entries")
     return int(missing)
 
 
-def _has_ranges(log: SiteLog) -> bool:
-    """A log lacks their table if only earlier releases have written it."""
+def _has_tables(log: SiteLog) -> bool:
+    """A log lacks those for standing work if only earlier releases have written it."""
     return bool(log.run("SELECT 1 FROM sqlite_master WHERE name = 'dropped'"))
 
 

@@ -114,7 +114,8 @@ def _describe_offer(worker: WorkerView, is_private: bool) -> dict[str, str]:
     offer = {"kinds": plain_text([kind.name.lower() for kind in worker.kinds])}
     if JobKind.BATCH in worker.kinds:
         offer["batches"] = batches_text(worker)
-        offer["lowest price"] = text_of(worker.price_min, Amount) if worker.price_min else "fees"
+        price = text_of(worker.price_min, Amount) if worker.price_min else "what covers its fees"
+        offer["lowest price"] = price
     if worker.machines:
         cores = "1 core" if worker.cores == 1 else f"{worker.cores} cores"
         offer["machines"] = f"{worker.machines}, with {cores}"

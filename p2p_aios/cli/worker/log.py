@@ -47,7 +47,9 @@ def log(
     id: Annotated[
         str | None,
         typer.Argument(
-            metavar="ID", help="The first digits of a task, study or approved request, or `site`."
+            metavar="ID",
+            help="The first digits of a task, study, job or approved request; `site`; or "
+            "`standing`.",
         ),
     ] = None,
     csv: Annotated[

@@ -45,7 +45,7 @@ function Older({ last, height }) {
 
 const Blocks = ({ blocks, mark }) => html`
   <${Card} title="Finalized blocks" mark=${mark}>
-    <${Table} isNarrow label="Blocks" rows=${blocks} columns=${blockColumns(useNow())} keyOf=${(each) => each.hash} empty="No blocks yet." />
+    <${Table} isNarrow label="Blocks" rows=${blocks} columns=${blockColumns(useNow())} keyOf=${(each) => each.hash} empty="No block has reached this page yet." />
   <//>
 `;
 

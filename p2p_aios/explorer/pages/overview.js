@@ -59,7 +59,7 @@ function ChainNow() {
       <div class="grid uneven">
         <${Card} title="Latest blocks" mark=${mark} note=${html`<a href=${to("blocks")}>All blocks</a>`}>
           <${Table} isNarrow label="Latest blocks" rows=${blocks.slice(-ROWS).reverse()} columns=${blockColumns(useNow())}
-            keyOf=${(each) => each.hash} empty="No blocks yet." />
+            keyOf=${(each) => each.hash} empty="No block has reached this page yet." />
         <//>
         <${CommitteeNow} blocks=${recent} />
       </div>

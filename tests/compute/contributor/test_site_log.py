@@ -21,7 +21,13 @@ from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.assigned_jobs import AssignedJobs
 from compute.contributor.log import checking
 from compute.contributor.log.kinds import LABELS, SentMessage
-from compute.contributor.log.listing import format_epsilon, read_entries, summarize, write_csv
+from compute.contributor.log.listing import (
+    find_request,
+    format_epsilon,
+    read_entries,
+    summarize,
+    write_csv,
+)
 from compute.contributor.log.standing import count_missing, read_dropped
 from compute.contributor.log.store import LOG, SiteLog
 from compute.contributor.refusals import NEUTRAL
@@ -289,6 +295,9 @@ async def test_old_receipts_of_standing_work_go_and_the_check_still_holds(tmp_pa
                 await rig.until(partial(log.run, "SELECT 1 FROM included WHERE nonce = ?", nonce))
             await rig.until(lambda: read_dropped(log) == {0, 1, 3, 4, 5, 6})
             assert [entry.entry for entry in read_entries(log)] == [3, 7]
+            assert [*summarize(read_entries(log))] == ["standing", sha256(b"2").hex()]
+            (standing,) = read_entries(log, find_request(log, "standing"))
+            assert standing.what == "result of a job: standing work (2 times)"
             assert {entry.epsilon for entry in read_entries(log)} == {"uses no rows"}
             assert [len(log.run(f"SELECT * FROM {it}")) for it in ("dropped", "notes")] == [2, 2]
             check = await checking.check_log(log, client)
