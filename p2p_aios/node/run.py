@@ -53,6 +53,7 @@ COLLECT_BLOCKS: Final = 120
 FETCH_MODELS_S: Final = 10
 SPREAD_MAX: Final = 32
 """Largest number of final blocks that wait for gossip. If there are more, peers must fetch them."""
+UNDONE: Final = "cannot send the block or remove old blobs"
 
 log = logging.getLogger(__name__)
 
@@ -282,5 +283,8 @@ class Spreader:
                     await self._parts.network.gossip.publish(Topic.BLOCKS, schema.encode(final))
                 if collects:
                     await trio.to_thread.run_sync(self._collect, header.height)
-            except Exception:  # harmless: peers fetch the block, and the next call removes blobs
-                log.exception("height=%d: cannot send the block or remove old blobs", header.height)
+            # Harmless: peers fetch the block, and the next call removes blobs.
+            except Unavailable as fault:
+                log.warning("height=%d: %s: %s", header.height, UNDONE, fault)
+            except Exception:
+                log.exception("height=%d: %s", header.height, UNDONE)
