@@ -39,7 +39,6 @@ from compute.contributor.pool.process import BatchConsent, WorkPool
 from compute.contributor.studies.consent import StudyConsent
 from compute.contributor.training_table import TrainingTable
 from compute.contributor.trainings.parts import TrainingParts
-from compute.engines import list_engines
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
 from compute.privacy.accounts import ACCOUNTS, find_accounts, name_place, open_account, sum_accounts
@@ -161,6 +160,8 @@ class Agent:
     @cached_property
     def engines(self) -> ListedEngines:
         """What its program can run. Finding them reads the metadata of every installed package."""
+        from compute.engines import list_engines
+
         return list_engines()
 
     @property
