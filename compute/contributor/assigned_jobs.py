@@ -13,6 +13,7 @@ import trio
 from compute.contributor.agent import Agent, check_blobs, without_terms
 from compute.contributor.batches.turns import PartTurns, rank_part
 from compute.contributor.commitments import CommittedUpdate, make_committed
+from compute.contributor.log.store import NO_COST
 from compute.contributor.outbox import ResultOutbox
 from compute.jobs import JobOutput, run_job
 from compute.receipts import make_receipt
@@ -55,7 +56,7 @@ class AssignedJobs:
         elif output is None:
             # Anybody in a cluster can claim the id of a training for another job.
             if "version" not in self._agent.log.facts(asked.job):
-                self._agent.log.note(asked.job, cost=0)
+                self._agent.log.note(asked.job, **NO_COST)
             run = partial(self._run, asked, blobs)
             if asked.kind is JobKind.STANDING:
                 # It takes milliseconds, and must not be late because of a long training.

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.cluster.environment import address_here
-from compute.contributor.orders import ChainSource, read_trusted
+from compute.contributor.trust import ChainSource, read_trusted
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import AiosError, Invalid, Unavailable

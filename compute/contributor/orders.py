@@ -2,9 +2,7 @@
 
 A contributor cannot trust requests. Every member of the Ray cluster can send them, and the home
 node may be dishonest. So the contributor compares each request with the record in the state, and
-checks the proof of this record. The proof starts from a committee that the contributor knows: that
-of the genesis, that of a checkpoint from the owner, or the last one that it has checked. It stores
-the last one in its folder.
+checks the proof of this record.
 
 A committee can certify a false record. So the submitter is known only by its signature.
 """
@@ -12,10 +10,7 @@ A committee can certify a false record. So the submitter is known only by its si
 import logging
 from collections import OrderedDict
 from dataclasses import dataclass, field, replace
-from functools import partial
-from pathlib import Path
 from typing import Any, Final, Protocol
-from urllib.parse import urlsplit
 
 import trio
 
@@ -26,7 +21,7 @@ from compute.contributor.signatures import (
     check_task_terms,
     fetch_order,
 )
-from p2p_aios.codec.url import is_loopback
+from compute.contributor.trust import ChainSource, is_testnet, open_checked, store_trusted
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
 from p2p_aios.ledger.learning.approvals import TASK_TABLES
@@ -44,16 +39,11 @@ from p2p_aios.ledger.learning.records import (
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.table import Table
 from p2p_aios.node.work.worker_duties import MaskDuty, find_mask_steps
-from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
-from p2p_aios.sdk.credentials import Signer
-from p2p_aios.sdk.proofs import Trusted, trust_genesis
-from p2p_aios.system.files import replace_file
-from p2p_aios.system.refusal import reason
+from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Version
 from p2p_aios.types.block import Header
-from p2p_aios.types.genesis import TESTNET_PREFIX
 from p2p_aios.types.job_work import HandBackJob, RunJob
 from p2p_aios.types.learning import SubmitTask, is_plain_training
 from p2p_aios.types.learning_work import MaskRound, RevealSlice, TrainRound
@@ -61,10 +51,6 @@ from p2p_aios.types.masking import MaskStep, RoundKeys
 from p2p_aios.types.proof import StateProof
 from p2p_aios.units import Address, Cid, Hash, Height
 
-FOLLOWED: Final = "followed.json"
-"""File with the checkpoint from which the stored committee was proven."""
-TRUSTED: Final = "trusted.json"
-"""File in a worker's folder with the newest committee that it has checked."""
 RETRY_S: Final = 3.0
 READ_ONCE_MAX: Final = 256
 """Largest number of orders that are remembered."""
@@ -155,30 +141,6 @@ class Orders(Protocol):
 
     async def is_over(self, asked: TrainRound | RunJob) -> bool:
         """Whether it is proven that the result would come too late."""
-
-
-@dataclass(frozen=True, slots=True)
-class ChainSource:
-    """The node through which a contributor reads the chain, and the committee to start from."""
-
-    url: str
-    token: str | None = field(repr=False)
-    chain_id: Hash
-    folder: Path
-    checkpoint: Trusted | None = None
-    """Committee that the owner trusts. If it is set, the stored one is not used."""
-    others: tuple[str, ...] = ()
-    """URLs of further nodes, for a standalone contributor. They do not get the token."""
-    trusts_first: bool = False
-    """Whether a standalone contributor may take its first committee from a node without proof, if
-    the chain is too old to be checked from its genesis."""
-    ca_file: Path | None = None
-    signer: Signer | None = field(default=None, repr=False)
-    """Both as for `Client`."""
-
-    @property
-    def is_on_this_machine(self) -> bool:
-        return all(is_loopback(urlsplit(url).hostname or "") for url in (self.url, *self.others))
 
 
 @dataclass(frozen=True, slots=True)
@@ -290,7 +252,7 @@ class ProvenOrders:
 
     async def is_own_testnet(self) -> bool:
         source = self._source
-        return source.is_on_this_machine and await _is_testnet(source, await self.connect())
+        return source.is_on_this_machine and await is_testnet(source, await self.connect())
 
     async def submitter_of_job(self, asked: RunJob) -> Address | None:
         job = await self.assigned_job(asked)
@@ -392,7 +354,7 @@ class ProvenOrders:
 
     async def connect(self) -> Client:
         async with self._turn:
-            self._client = self._client or await _open(self._source)
+            self._client = self._client or await open_checked(self._source)
             return self._client
 
     async def _record[Record](
@@ -400,7 +362,7 @@ class ProvenOrders:
     ) -> Record | None:
         async with self._turn:
             if self._client is None:
-                self._client = await _open(self._source)
+                self._client = await open_checked(self._source)
             try:
                 record = await self._client.record(table, key, proof=proof)
             except Unavailable:
@@ -412,63 +374,10 @@ class ProvenOrders:
         return record
 
     def _keep(self, trusted: Trusted | None) -> None:
-        """Store the committee for the next start, because nodes do not keep old committees."""
         if trusted is None or trusted == self._kept:
             return
-        folder, checkpoint = self._source.folder, self._source.checkpoint
-        try:
-            replace_file(folder / TRUSTED, encode_checkpoint(trusted))
-            if checkpoint is not None:
-                replace_file(folder / FOLLOWED, encode_checkpoint(checkpoint))
-        except OSError as error:
-            # With a full disk, it must still reveal and decline.
-            log.warning("cannot store the latest committee in %s: %s", folder, reason(error))
+        store_trusted(self._source, trusted)
         self._kept = trusted
-
-
-async def _open(source: ChainSource) -> Client:
-    """Raises Invalid: `chain_differs`, `checkpoint_malformed`; and as `Client.chain`."""
-    reach = partial(Client, source.url, source.token, signer=source.signer, ca_file=source.ca_file)
-    async with reach() as plain:
-        trusted = choose_start(source) or trust_genesis((await plain.chain())[1])
-        if (found := trusted.chain_id) != source.chain_id:
-            why = f"{source.url} or the checkpoint has chain {found.hex()}"
-            raise Invalid("chain_differs", why)
-        return reach(checked=await prolong_on_testnet(trusted, source, plain))
-
-
-async def prolong_on_testnet(trusted: Trusted, source: ChainSource, plain: Client) -> Trusted:
-    """Trust a testnet on this machine without a limit, since its validators have one owner.
-
-    It may be off for weeks, and its nodes know the committees of less than a day.
-    Raises as `Client.chain`.
-    """
-    if not trusted.is_lasting and source.is_on_this_machine and await _is_testnet(source, plain):
-        return replace(trusted, is_lasting=True)
-    return trusted
-
-
-async def _is_testnet(source: ChainSource, client: Client) -> bool:
-    found, genesis = await client.chain()
-    return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
-
-
-def choose_start(source: ChainSource) -> Trusted | None:
-    """The stored committee, unless the owner has named another checkpoint since it was proven.
-
-    An old checkpoint is no start, because nodes do not keep the proofs that lead on from it.
-    Raises Invalid(`checkpoint_malformed`).
-    """
-    path = source.folder / FOLLOWED
-    if source.checkpoint is None or (path.exists() and read_checkpoint(path) == source.checkpoint):
-        return read_trusted(source.folder) or source.checkpoint
-    return source.checkpoint
-
-
-def read_trusted(folder: Path) -> Trusted | None:
-    """The stored committee, or None. Raises Invalid(`checkpoint_malformed`)."""
-    path = folder / TRUSTED
-    return read_checkpoint(path) if path.exists() else None
 
 
 def _unknown(what: str) -> Unavailable:

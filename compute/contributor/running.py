@@ -17,13 +17,14 @@ from compute.contributor.data.named_tables import find_origins
 from compute.contributor.enrolment import PIN, holding_folder, settle_chain, settle_source
 from compute.contributor.last_start import note_start
 from compute.contributor.offering import check_tunable
-from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.registration import WorkerOffer
 from compute.contributor.site import RunningSite
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.errands import open_tasks
 from compute.contributor.standalone.running import follow_chain, work_over_rpc
 from compute.contributor.studies.consent import StudyConsent
+from compute.contributor.trust import ChainSource
 from compute.contributor.worker import work_over_ray
 from compute.models.local_data import NO_DATA
 from p2p_aios.crypto.keys import KeyPair, format_address

@@ -13,9 +13,10 @@ from compute.contributor.config import SiteConfig
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.offering import WARMED, WARMING, protection_text
-from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.piped_child import POLL_S
 from compute.contributor.registration import WorkerOffer, measure_speed
+from compute.contributor.trust import ChainSource
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.node.work.worker_duties import NO_SANDBOX, choose_listing
 from p2p_aios.progress import ProgressEvent, ProgressListener

@@ -4,17 +4,17 @@ The chain gives a worker such a job in every epoch, and it uses no rows. Of a pr
 the nonce stays, as a part of a range. So the check can still account for every transaction.
 """
 
+import json
 import sqlite3
 from typing import Final
 
-from compute.contributor.log.store import SiteLog
+from compute.contributor.log.store import NO_COST, SiteLog
 
 _PROVEN: Final = """
 SELECT nonce, entry, request, standing.digest
 FROM standing JOIN included USING (nonce) JOIN signed USING (nonce, id) JOIN entries USING (entry)
 WHERE nonce < ? AND entries.digest = standing.digest ORDER BY nonce
 """
-_NOTE_OF_STANDING_WORK: Final = '{"cost": 0}'
 
 
 def drop_standing(log: SiteLog, below: int) -> None:
@@ -61,7 +61,7 @@ def _drop_entry(database: sqlite3.Connection, entry: int, request: str) -> None:
     database.execute("DELETE FROM entries WHERE entry = ?", (entry,))
     if not database.execute("SELECT 1 FROM entries WHERE request = ?", (request,)).fetchone():
         notes = "DELETE FROM notes WHERE request = ? AND facts = ?"
-        database.execute(notes, (request, _NOTE_OF_STANDING_WORK))
+        database.execute(notes, (request, json.dumps(NO_COST)))
 
 
 def _add_to_ranges(database: sqlite3.Connection, nonce: int, entries: int) -> None:

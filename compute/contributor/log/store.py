@@ -31,6 +31,8 @@ from p2p_aios.units import Address, Cid, Hash
 LOG: Final = "log.sqlite"
 SPARE_BYTES: Final = 1 << 19
 """Room that is given up when the disk is full, so that a reveal or a refusal can still leave."""
+NO_COST: Final = {"cost": 0}
+"""The note of a job that uses none of the site's rows."""
 _NAMELESS: Final = '"submitter_name": ""'
 _SCHEMA: Final = """
 PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;

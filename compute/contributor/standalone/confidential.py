@@ -11,6 +11,7 @@ import trio
 
 from compute.contributor.agent import Agent
 from compute.contributor.batches.turns import PartTurns, rank_part
+from compute.contributor.log.store import NO_COST
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.hand_backs import calculating
 from compute.contributor.standalone.inputs import JobInputs
@@ -58,7 +59,7 @@ class ConfidentialParts:
                     asked, job, key, await self._fetch(client, job, held)
                 )
         receipt = SubmitReceipt(make_receipt(asked, cid_of(output), part_of(job.order).rows))
-        agent.log.note(job.id, cost=0)
+        agent.log.note(job.id, **NO_COST)
         agent.log.record_action(receipt, output)
         await self.upload(client, job.id, output)
 

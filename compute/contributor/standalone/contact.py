@@ -10,12 +10,13 @@ import random
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 import trio
 
-from compute.contributor.orders import ChainSource, choose_start, prolong_on_testnet
 from compute.contributor.registration import PASSING
+from compute.contributor.trust import ChainSource, choose_start, prolong_on_testnet
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.registry.records import CHAIN
@@ -73,15 +74,11 @@ class NodeContact:
         `chain_differs`, `checkpoint_malformed`; and as `Client.record`.
         """
         self._since_s = trio.current_time()
-        start = trusted or choose_start(self._source) or await self._meet()
+        start = trusted or await self._find_start()
         if start.chain_id != self._source.chain_id:
             raise Invalid(
                 "chain_differs", f"{self.url} or the checkpoint has chain {start.chain_id.hex()}"
             )
-        if trusted is None:
-            async with self._client(None) as plain:
-                with self.patiently(PATIENCE_S_MAX):
-                    start = await prolong_on_testnet(start, self._source, plain)
         return self._client(start)
 
     def open_others(self) -> Iterator[Client]:
@@ -93,6 +90,13 @@ class NodeContact:
         token = self._source.token if url == self._source.url else None
         ca_file = self._source.ca_file
         return Client(url, token, checked=trusted, tries=1, signer=self._key, ca_file=ca_file)
+
+    async def _find_start(self) -> Trusted:
+        if (stored := choose_start(self._source)) is None:
+            return await self._meet()
+        async with self._client(None) as plain:
+            with self.patiently(PATIENCE_S_MAX):
+                return await prolong_on_testnet(stored, self._source, plain)
 
     async def _meet(self) -> Trusted:
         """The first committee: that of the genesis if proofs still lead on from it."""
@@ -118,7 +122,7 @@ class NodeContact:
             claimed.committee.epoch,
             self.url,
         )
-        return claimed
+        return replace(claimed, is_lasting=claimed.is_lasting or founders.is_lasting)
 
     @contextmanager
     def patiently(self, more_s: float = 0, size_bytes: int = 0) -> Iterator[None]:

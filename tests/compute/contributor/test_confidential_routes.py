@@ -8,10 +8,11 @@ import trio
 
 from compute.batch.calculating import answer_rows
 from compute.batch.encryption import PartCipher, encrypt_model
-from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.registration import WorkerOffer, register
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.standalone.running import follow_chain
+from compute.contributor.trust import ChainSource
 from p2p_aios.ledger.compute.parts import encode_part
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.sdk.client import Client

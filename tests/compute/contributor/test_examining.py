@@ -13,8 +13,8 @@ from compute.contributor.api import run_examiner
 from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
-from compute.contributor.orders import ChainSource
 from compute.contributor.standalone import watch
+from compute.contributor.trust import ChainSource
 from compute.exact.shard import read_shard
 from compute.models.local_data import LocalData
 from p2p_aios.crypto.keys import KeyPair, format_address

@@ -9,7 +9,8 @@ import trio
 
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
-from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.orders import ProvenOrders
+from compute.contributor.trust import ChainSource
 from compute.exact.parameters import write_parameters
 from compute.models.initial import initial_parameters
 from compute.sdk.contributing import AllowedBases, BatchConsent, Consent, contribute

@@ -12,9 +12,10 @@ from compute.contributor import registration
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.config_file import read_site_config, write_site_config
-from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.requests import default_handlers
 from compute.contributor.standalone import place
+from compute.contributor.trust import ChainSource
 from compute.engines import list_engines
 from compute.sdk.contributing import BatchConsent, contribute
 from p2p_aios.cli.worker import joining

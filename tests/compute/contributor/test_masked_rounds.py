@@ -12,8 +12,9 @@ import trio
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.commitments import CommitmentStore
 from compute.contributor.masked_rounds import FOLDERS
-from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.requests import default_handlers
+from compute.contributor.trust import ChainSource
 from compute.exact.parameters import read_model
 from compute.models.local_data import LocalData
 from compute.privacy.consent import Consent

@@ -10,14 +10,8 @@ from unittest import mock
 import pytest
 import trio
 
-from compute.contributor.orders import (
-    TRUSTED,
-    ChainSource,
-    DueSlice,
-    ProvenOrders,
-    choose_start,
-    read_trusted,
-)
+from compute.contributor.orders import DueSlice, ProvenOrders
+from compute.contributor.trust import TRUSTED, ChainSource, choose_start, read_trusted
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.merkle import merkle_root
 from p2p_aios.errors import Invalid, Trait, Unavailable

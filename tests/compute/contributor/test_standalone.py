@@ -15,8 +15,9 @@ import numpy as np
 import pytest
 import trio
 
-from compute.contributor.orders import TRUSTED, ChainSource, ProvenOrders, read_trusted
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.standalone import contact, errands, place, watch
+from compute.contributor.trust import TRUSTED, ChainSource, read_trusted
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters

@@ -13,9 +13,10 @@ from compute.contributor.agent import Agent, Policy
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.own_rows import open_rows
 from compute.contributor.data.tables import TableUse
-from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.orders import ProvenOrders
 from compute.contributor.refusals import NEUTRAL
 from compute.contributor.rounds import RoundWork
+from compute.contributor.trust import ChainSource
 from compute.exact.parameters import write_parameters
 from compute.features.document import CategoryFeature, ClassLabel, NumberLabel
 from compute.features.encoding import encode_features
