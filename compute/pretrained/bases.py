@@ -37,6 +37,8 @@ def open_base(
             )
         elif check is not None:
             check(_BY_NAME[key])
+        if not _BY_NAME[key].hub_name:
+            _BY_NAME[key] = _BY_NAME.pop(key)  # See `_opened`.
         return _BY_NAME[key]
 
 
@@ -154,8 +156,9 @@ def _may_download(wanted: PretrainedBase, allowed: AllowedBases) -> bool:
 
 
 def _opened(wanted: PretrainedBase) -> list[Pretrained]:
+    """The copy that the user named last comes first, since a model folder notes its place."""
     with _TURN:
-        return [own for one in _BY_NAME.values() if (own := one.with_id(wanted.id))]
+        return [own for one in reversed(_BY_NAME.values()) if (own := one.with_id(wanted.id))]
 
 
 def _is_deleted(pretrained: Pretrained) -> bool:

@@ -176,6 +176,13 @@ def test_only_the_main_branch_of_an_allowed_owner_is_downloaded(bert, tmp_path, 
     assert asked == ["acme/tiny"]
 
 
+def test_of_equal_copies_the_one_that_was_named_last_is_used(bert, tmp_path, monkeypatch):
+    monkeypatch.setattr(bases, "_BY_NAME", {})
+    copy = shutil.copytree(bert, tmp_path / "copy")
+    for folder in (bert, copy, bert):
+        assert find_base(open_base(str(folder)).base).folder == folder
+
+
 def test_chats_are_held_back_whatever_list_type_they_have():
     column = chats()["messages"]
     table = pa.table({"messages": column.cast(pa.large_list(column.type.value_type))})
