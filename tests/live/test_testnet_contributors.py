@@ -161,7 +161,8 @@ def test_a_wrong_output_costs_place_and_bond(testnet: Standing, machine: Machine
             assert time.monotonic() < until
             time.sleep(0.2)
         balance = int(machine.aios("account", "show", "carol")["balance"])
-    assert balance < 15 * AIOS, "the payment of 5 AIOS does not make up for the bond of 10"
+    # If an epoch has ended meanwhile, she has also got a small reward.
+    assert balance < 16 * AIOS, "the payment of 5 AIOS does not make up for the bond of 10"
 
 
 async def test_a_contributor_drains_leaves_and_comes_back(
