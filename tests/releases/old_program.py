@@ -5,11 +5,9 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 import tempfile
-import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,32 +20,6 @@ PARTS = (*PACKAGES, "docs", "README.md", "pyproject.toml")
 """What is taken of a release. Its tests would hide today's, which have the same names."""
 RARE_COLLECTIONS = "import atexit, gc; gc.set_threshold(20_000); atexit.register(gc.freeze)"
 """As `collect_rarely`, which the releases lack. It saves up to a third of each start."""
-PORTS = (
-    ("p2p_aios/system/support.py", r"PYTHONS = .*", f"PYTHONS = ({sys.version_info[:2]},)"),
-    # Since Python 3.14, threads have their own attribute of that name.
-    ("p2p_aios/system/background.py", r"self\._context\b", "self._variables"),
-    # Typer now prefers the annotations of a function to those of its signature.
-    (
-        "p2p_aios/cli/bench/commands.py",
-        r"(run.__signature__ = .*)",
-        r"\1\n    run.__annotations__ = {}",
-    ),
-    # Not every build of Python has these functions.
-    ("testnet/ensemble/processes.py", r"os.pidfd_open\(process.pid\)", "os.open(os.devnull, 0)"),
-    ("testnet/ensemble/processes.py", r"signal.pidfd_send_signal\(handle", "os.kill(process.pid"),
-    (
-        "compute/contributor/data_origin.py",
-        r'os.memfd_create\("rows"\)',
-        '__import__("ctypes").CDLL(None).memfd_create(b"rows", 1)',
-    ),
-    # Since version 51, cryptography does not write a result over its input.
-    (
-        "p2p_aios/storage/objects/keys.py",
-        r"crypt_into\(_NONCE, (.*), None",
-        r"crypt_into(_NONCE, bytes(\1), None",
-    ),
-)
-"""Files, patterns and replacements that let a release run here. None changes a result."""
 
 
 @dataclass(frozen=True)
@@ -90,9 +62,11 @@ def unpack_release(commit: str, scratch: Path) -> Path:
 
 
 def find_release(commit: str, scratch: Path) -> Program:
+    # Imported here, since releases import this module too, and their `testnet` lacks it.
+    from testnet.lab.porting import port_in_place
+
     source = unpack_release(commit, scratch)
-    _declare_commands(source)
-    _port(source)
+    port_in_place(source)
     (source / "sitecustomize.py").write_text(RARE_COLLECTIONS)
     program = Program(source)
     asked = f"import {', '.join(PACKAGES)}; print({', '.join(f'{p}.__file__' for p in PACKAGES)})"
@@ -120,23 +94,6 @@ def refusals(answers: dict) -> dict[str, dict]:
     refused = {name: answer for name, answer in answers.items() if "refused" in answer}
     assert all(answer["is_absent"] for answer in refused.values()), refused
     return refused
-
-
-def _declare_commands(source: Path) -> None:
-    """As an installation does. The entry points of today's program name modules that it lacks."""
-    project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
-    commands = project.get("entry-points", {}).get("aios.commands", {})
-    folder = source / f"p2p_aios-{project['version']}.dist-info"
-    folder.mkdir()
-    (folder / "METADATA").write_text(f"Name: {project['name']}\nVersion: {project['version']}\n")
-    lines = "".join(f"{name} = {target}\n" for name, target in commands.items())
-    (folder / "entry_points.txt").write_text(f"[aios.commands]\n{lines}")
-
-
-def _port(source: Path) -> None:
-    for name, old, new in PORTS:
-        if (path := source / name).exists():
-            path.write_text(re.sub(old, new, path.read_text()))
 
 
 def _archive(commit: str) -> bytes:

@@ -5,7 +5,11 @@ from pathlib import Path
 import pytest
 
 from p2p_aios.errors import Unavailable
+from testnet.lab.bench import start
+from testnet.lab.bench.api import run_bench
+from testnet.lab.bench.network import node
 from testnet.lab.bench.network.beside import measure_other
+from tests.releases.old_program import Program, unpack_release
 
 
 def write_source(folder: Path, program: str) -> None:
@@ -23,3 +27,40 @@ async def test_its_failure_is_told_in_its_words(tmp_path: Path) -> None:
     write_source(tmp_path, "raise SystemExit('no such benchmark')")
     with pytest.raises(Unavailable, match="no such benchmark"):
         await measure_other(tmp_path, "node", 7)
+
+
+def run_aios(source: Path, *words: str) -> str:
+    return Program(source).run("-m", "p2p_aios.cli.main", *words)
+
+
+def read_files(folder: Path) -> dict[Path, bytes]:
+    return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+
+@pytest.mark.slow
+def test_a_release_that_refuses_this_python_runs_from_a_copy(tmp_path, monkeypatch) -> None:
+    source = unpack_release("4f8ecd7", tmp_path)
+    before, copies = read_files(source), []
+
+    def measure(beside):
+        copies.append(beside)
+        assert "--seconds" in run_aios(beside, "bench", "node", "--help")
+        assert "0.14.0" in run_aios(beside, "--version")
+        return {"took_s": 1.0}, {}
+
+    monkeypatch.setattr(node, "measure", measure)
+    run_bench("network.node", {"beside": source}, print, None)
+    assert [copy.exists() for copy in copies] == [False]
+    assert read_files(source) == before
+
+
+@pytest.mark.slow
+def test_the_usual_peer_of_the_start_runs(monkeypatch) -> None:
+    def compare(_works, _timer, other, _report):
+        if other is None:
+            pytest.skip(f"git has no commit {start.RELEASE}")
+        assert "0.12.0" in run_aios(other, "--version")
+        return {}, {"took_s": 1.0}
+
+    monkeypatch.setattr(start, "compare_versions", compare)
+    assert start.measure() == ({}, {"0.12.0_took_s": 1.0})

@@ -26,9 +26,9 @@ from testnet.data.census import LABEL, Census, invent_census, load_adult
 from testnet.lab.bench import Measured
 from testnet.lab.bench.idle_testnet import compare_idle
 from testnet.lab.bench.usage import watch_family
+from testnet.lab.porting import PACKAGES, port_in_place
 
 SOURCE: Final = Path(__file__).parents[3]
-PACKAGES: Final = ("p2p_aios", "compute", "testnet")
 RELEASE: Final = "a583132"
 """The commit of 0.12.0."""
 SITES: Final = ("a.csv", "b.csv", "c.csv")
@@ -133,5 +133,6 @@ def _unpack_release(folder: Path) -> Path | None:
             subprocess.run(
                 step, cwd=folder, env=child_environment(), capture_output=True, check=True
             )
+        port_in_place(folder)
         return folder
     return None
