@@ -1,7 +1,7 @@
 """`aios bench start --idle-s`: what the default testnet takes while nobody uses it.
 
-It is measured when it is ready, and again after the README's jobs and a pause. An invited worker
-takes part in those jobs, as in the README, and does not count.
+It is measured when it is ready, when it has settled, and again after the README's jobs and a pause.
+An invited worker takes part in those jobs, as in the README, and does not count.
 """
 
 import json
@@ -31,6 +31,8 @@ JOBS: Final = (
     "train site-a.csv --label income -o model",
     "predict new.csv --model model/model.onnx -o out.csv --confidential",
 )
+SETTLING_S: Final = 60
+"""When a testnet is ready, its validators still load kernels, and then drop them again."""
 WATCHED_SHARE: Final = 1 / 3
 """Processor time is that of the end of the pause, when all is unloaded."""
 JOIN_S_MAX: Final = 900
@@ -69,10 +71,9 @@ def compare_idle(
     source: Path, other: Path | None, idle_s: int, report: Callable[[str], None]
 ) -> Measured:
     """Measure one version after the other. Raises Unavailable(`testnet_failed`)."""
+    # The other goes first: if it does not run here, nobody has waited in vain.
+    theirs = {} if other is None else _measure_source(other.absolute(), idle_s, report)
     ours = _measure_source(source, idle_s, report)
-    if other is None:
-        return ours, {}
-    theirs = _measure_source(other.absolute(), idle_s, report)
     return ours, {f"other_{name}": value for name, value in theirs.items()}
 
 
@@ -84,8 +85,11 @@ def _measure_source(source: Path, idle_s: int, report: Callable[[str], None]) ->
             shell.run("testnet up --detach")
             state = require(read_state(layout_at(shell.folder / ".testnet")), "it is ready")
             pid = state.supervisor.pid
-            ready, processes = family_usage(pid), 1 + len(descendants_of(pid))
-            report(f"ready with {ready.memory_mb:.0f} MiB; running the README's jobs")
+            ready = family_usage(pid)
+            report(f"ready with {ready.memory_mb:.0f} MiB; it settles for {SETTLING_S} s")
+            time.sleep(SETTLING_S)
+            settled, processes = family_usage(pid), 1 + len(descendants_of(pid))
+            report(f"settled at {settled.memory_mb:.0f} MiB; running the README's jobs")
             _run_jobs(shell)
             used = family_usage(pid)
             report(f"{used.memory_mb:.0f} MiB after the jobs; idle for {idle_s} s")
@@ -95,14 +99,16 @@ def _measure_source(source: Path, idle_s: int, report: Callable[[str], None]) ->
                 time.sleep(WATCHED_SHARE * idle_s)
                 cores = (cpu_s() - before_s) / (WATCHED_SHARE * idle_s)
             idle = family_usage(pid)
+            report(f"idle with {idle.memory_mb:.0f} MiB and {cores:.2f} of a core")
         finally:
             shell.run("testnet down")
     return {
-        "ready_processes": processes,
         "ready_mib": round(ready.memory_mb),
+        "settled_mib": round(settled.memory_mb),
+        "settled_processes": processes,
         "after_jobs_mib": round(used.memory_mb),
         "idle_mib": round(idle.memory_mb),
-        "idle_to_ready_ratio": round(idle.memory_mb / ready.memory_mb, 3),
+        "idle_to_settled_ratio": round(idle.memory_mb / settled.memory_mb, 3),
         "idle_cores": round(cores, 3),
     }
 
