@@ -176,6 +176,7 @@ def test_nothing_remains_of_an_interrupted_trial(tmp_path, signum) -> None:
     wait_until(lambda: not remains(tmp_path))
 
 
+@pytest.mark.alone  # The votes must arrive within an epoch of 20 s.
 def test_this_version_takes_over_the_chain_of_the_last_release(tmp_path) -> None:
     source = unpack_release("4f8ecd7", tmp_path)
     with start_qa(tmp_path, "upgrade", "--release", source, "--seconds", "2") as qa:

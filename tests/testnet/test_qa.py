@@ -5,23 +5,28 @@ import re
 from dataclasses import asdict, replace
 from io import BytesIO
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from matplotlib.image import imread
 
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.node.config import load_config
+from p2p_aios.sdk.transport import CONNECTIONS_MAX
 from testnet.lab.bench.machine import describe_machine
 from testnet.lab.qa import campaign
 from testnet.lab.qa.campaign import Campaign, run_campaign
 from testnet.lab.qa.catalogue import TRIALS
 from testnet.lab.qa.isolation import require_namespaces
+from testnet.lab.qa.load import NODES_PER_CLIENT, TransferLoad
 from testnet.lab.qa.logs import LoggedBlock, final_per_s, find_forks, read_blocks, read_echoes
 from testnet.lab.qa.plots import draw_plots
 from testnet.lab.qa.report import meets_target, write_page
 from testnet.lab.qa.results import INTERIM, TrialFindings
 from testnet.lab.qa.speed import check_overload, saturation_of
 from testnet.lab.qa.story import score_predictions
+from testnet.lab.qa.topology import VirtualHost
 
 MACHINE = describe_machine() | {"day": "2026-01-31"}
 HELD = {"the trial reaches its end": ""}
@@ -260,3 +265,14 @@ def test_a_missing_program_is_named_with_its_package(monkeypatch) -> None:
     monkeypatch.setattr("shutil.which", lambda name, **_: None if name == "nft" else name)
     with pytest.raises(Unavailable, match=r"nft is not installed.*install nftables$"):
         require_namespaces()
+
+
+def test_the_senders_leave_connections_for_the_trial_that_watches(tmp_path) -> None:
+    def add_host(name):
+        return VirtualHost(name, "10.77.1.2", "10.78.1.2", tmp_path)
+
+    topology = SimpleNamespace(add_host=add_host)
+    testbed = SimpleNamespace(work=tmp_path, topology=topology, services=[], log_of=Path)
+    for node in TransferLoad(testbed, 4).fleet.nodes:
+        allowed = load_config(node.config).rpc.limits.client_connections_max
+        assert allowed >= NODES_PER_CLIENT * CONNECTIONS_MAX + CONNECTIONS_MAX

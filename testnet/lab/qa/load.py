@@ -24,6 +24,7 @@ from p2p_aios.ledger.signing import sign_action
 from p2p_aios.mempool.backlog import is_overload
 from p2p_aios.node.genesis import WORKING_BALANCE
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.transport import CONNECTIONS_MAX
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import Hash, Height
@@ -36,6 +37,9 @@ BATCH_MAX: Final = 100
 GAP_S: Final = 0.1
 """Time between two batches for a node."""
 TRIES: Final = 3
+NODES_PER_CLIENT: Final = 4
+TRIAL_CONNECTIONS_MAX: Final = (NODES_PER_CLIENT + 2) * CONNECTIONS_MAX
+"""All clients of a trial have one address: the senders, one that watches, and one that checks."""
 OFFER_S_MAX: Final = 420
 """An offer ends after this time, well before its transfers expire."""
 LAG_BLOCKS: Final = 100
@@ -106,9 +110,11 @@ class TransferLoad:
         funds = tuple((key.address, WORKING_BALANCE) for key in self._keys)
         self.fleet: Fleet = make_fleet(testbed, validators, funds, preset, release)
         self._chain_id = chain_id(self.fleet.genesis)
+        for node in self.fleet.nodes:
+            node.configure("rpc", limits={"client_connections_max": TRIAL_CONNECTIONS_MAX})
         urls = self.fleet.urls
         self._clients = [
-            Client((urls[first:] + urls[:first])[:4], self.fleet.token, tries=1)
+            Client((urls[first:] + urls[:first])[:NODES_PER_CLIENT], self.fleet.token, tries=1)
             for first in range(validators)
         ]
         self._offered: list[OfferedTransfer] = []
