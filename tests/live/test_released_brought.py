@@ -62,6 +62,8 @@ def said(release, tmp_path_factory):
     with unpacked(release, tmp_path_factory.mktemp("brought"), ARCHIVE) as said:
         # Or else several processes may compile the same kernels, while the stored deadlines run.
         assert buyer(f"verify model done/typed --retrain {TYPED}")["verified"]
+        for name in ("gguf.jsonl", "forest.csv", "folder.jsonl"):
+            buyer(f"job run {BATCHES[name]} --local -o compiled/{name}")
         with running_node(), working("east"), working("west"):
             wait_for(lambda: all(part["check"] for part in call("job.list", schema=5)))
             yield said
