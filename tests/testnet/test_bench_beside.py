@@ -1,5 +1,6 @@
 """A benchmark of another version runs from that version's source."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -55,10 +56,15 @@ def test_a_release_that_refuses_this_python_runs_from_a_copy(tmp_path, monkeypat
 
 
 @pytest.mark.slow
-def test_the_usual_peer_of_the_start_runs(monkeypatch) -> None:
+def test_the_usual_peer_of_the_start_runs(tmp_path, monkeypatch) -> None:
+    clone = unpack_release(start.RELEASE, tmp_path)  # The tests' own copy may have no history.
+    subprocess.run(["git", "init", "-q"], cwd=clone, check=True)
+    subprocess.run(["git", "add", "."], cwd=clone, check=True)
+    tree = subprocess.check_output(["git", "write-tree"], cwd=clone, text=True).strip()
+    monkeypatch.setattr(start, "SOURCE", clone)
+    monkeypatch.setattr(start, "RELEASE", tree)
+
     def compare(_works, _timer, other, _report):
-        if other is None:
-            pytest.skip(f"git has no commit {start.RELEASE}")
         assert "0.12.0" in run_aios(other, "--version")
         return {}, {"took_s": 1.0}
 
