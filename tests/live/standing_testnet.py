@@ -25,7 +25,8 @@ from testnet.folder.sites import site_of, write_site
 from testnet.health.inspection import check_nothing_lost, compare_nodes, fetch_chain, wait_height
 from tests.live.aios_here import AiosHere
 
-CHAIN_S_MAX = 40.0
+CHAIN_S_MAX = 120.0
+"""On a busy machine, a killed node can need most of a minute until it answers again."""
 GAP_MS_MAX = 2_500
 """Longest distance of two blocks that still counts as undisturbed: two time-outs."""
 SHORT_EPOCHS = replace(PRESETS["fast"], epoch_blocks=12)

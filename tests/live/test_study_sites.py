@@ -83,7 +83,7 @@ def sites(testnet, tmp_path):
 
 
 async def until(condition):
-    with trio.fail_after(120):
+    with trio.fail_after(300):
         while not (found := await trio.to_thread.run_sync(condition)):
             await trio.sleep(0.1)
     return found

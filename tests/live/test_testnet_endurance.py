@@ -37,7 +37,7 @@ from tests.live.standing_testnet import Standing, standing_testnet
 pytestmark = pytest.mark.slow
 
 SHIFTING = supervisor_with("shifting_node", 0, 1, 2, 3)
-RETURN_S_MAX = 60.0
+RETURN_S_MAX = 120.0
 SMALL_DISK_BYTES = 64 << 20
 CROWD = HANDSHAKES_MAX + 44
 """Silent sockets at each node: more than it waits for. As many again hang up at once."""

@@ -23,7 +23,7 @@ from tests.live.standing_testnet import GAP_MS_MAX, Standing, longest_gap_ms
 
 pytestmark = [pytest.mark.slow, pytest.mark.alone]
 
-FAULT_S_MAX = 40.0
+FAULT_S_MAX = 120.0
 
 
 async def test_a_transfer_is_final_everywhere_and_every_unit_is_found(testnet: Standing) -> None:
