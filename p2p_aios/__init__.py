@@ -13,6 +13,6 @@ Scripts and notebooks begin with `jobs` and `study`. From the bottom up:
 
 from p2p_aios.system.clashes import warn_of_clash
 
-__version__ = "0.15.0"
+__version__ = "0.16.0"
 
 warn_of_clash()
