@@ -3,7 +3,7 @@
 Scripts and notebooks begin with `jobs` and `study`. From the bottom up:
 
 1. What all use: `errors`, `units`, `scales`, `params`, `crypto`, `codec`, `documents`, `system`,
-   `progress`, `aliases` and `lazy_dataclass`.
+   `progress` and `lazy_dataclass`.
 2. The chain's rules: `types`, `trie`, `vm`, `ledger`, `consensus`, `mempool` and `sync`.
 3. Disk and peers: `store` and `network`.
 4. Services: `tables`, `storage`, `pump`, `provenance`, `bitcoin`, `rpc` and `explorer`.

@@ -8,7 +8,6 @@ used.
 from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.units import AIOS, FIXED_ONE, Amount, Fixed, Millis
 
@@ -166,6 +165,3 @@ PRESETS: Final = {
     ),
 }
 """Parameter sets by name, for `aios testnet up --preset` and genesis files."""
-
-
-aliases.attach(globals())

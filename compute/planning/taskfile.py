@@ -15,7 +15,6 @@ from compute.planning.protection import parse_protection
 from compute.planning.tables import OnWarning, log, read_noted, warn_of_unknown
 from compute.planning.task import TaskContent, TaskPlan, make_task
 from compute.planning.tasktext import DEFAULTS
-from p2p_aios.aliases import UNSTATED
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.documents import (
@@ -33,7 +32,7 @@ from p2p_aios.sdk.blobs import read_blob_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.blob_checks import check_parameters, check_shard
 from p2p_aios.types.fairness import columns_of
-from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.learning import UNSTATED, SubmitTask
 from p2p_aios.types.model import ModelKind, ModelSpec
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.units import Address, parse_amount

@@ -11,21 +11,3 @@ and `standards` are parts of `fairness`. `hub_client`, `vouchers` and `answer_ch
 `agents`. For the commands, `predicting` applies a model to a file, and `jobs` follows single jobs.
 `retraining` repeats a training job from its data.
 """
-
-from p2p_aios import aliases
-
-aliases.attach_modules(
-    __name__,
-    batch_cancelling="buying.cancelling",
-    batch_journal="buying.journal",
-    batch_ledger="buying.signed",
-    batch_orders="buying.parts buying.core.state buying.core.step",
-    batch_prices="buying.prices buying.offers buying.reading",
-    batch_rows="buying.rows buying.division",
-    training_ledger=(
-        "buying.outcomes buying.reading buying.signed buying.cancelling buying.journal "
-        "buying.former"
-    ),
-    training_orders="buying.trials buying.core.trials",
-    training_prices="buying.trial_prices",
-)

@@ -21,7 +21,6 @@ from dataclasses import fields, is_dataclass
 from functools import cache
 from typing import Annotated, Any, Final, NamedTuple, NewType, Union, get_args, get_origin
 
-from p2p_aios import aliases
 from p2p_aios.codec import cbor
 from p2p_aios.codec.converters import (
     UINT64,
@@ -52,8 +51,6 @@ class Dialect(NamedTuple):
     """The newest schema version in the JSON that it writes. None: everything."""
     is_lenient: bool
     """Whether it ignores unknown fields in the JSON that it reads."""
-    has_aliases: bool = False
-    """Whether the JSON that it writes has the names and fields of `aliases`, too."""
 
 
 def encode(value: Any) -> bytes:
@@ -102,8 +99,7 @@ def to_json(value: Any, annotation: Any = None, version: int | None = None) -> A
     Amounts become decimal strings of units, because JavaScript cannot hold them exactly.
 
     version: the schema version of the reader. Newer fields are left out. A member of a family that
-    needs a newer version is `Opaque`, so that the reader can still calculate its hash. Version 0
-    is version 1 with the fields of `aliases`.
+    needs a newer version is `Opaque`, so that the reader can still calculate its hash.
     """
     return converter(annotation or type(value), version=version).to_json(value)
 
@@ -131,8 +127,8 @@ def _find_converter(
     annotation: Any, vocabulary: Vocabulary | None, version: int | None, is_lenient: bool
 ) -> Converter:
     """Each message asks several times, and making a `Dialect` takes longer than the search."""
-    if version == aliases.FORMER_SCHEMA:
-        return _compile(annotation, Dialect(vocabulary, FIRST_SCHEMA, is_lenient, has_aliases=True))
+    if version is not None:
+        version = max(version, FIRST_SCHEMA)
     return _compile(annotation, Dialect(vocabulary, version, is_lenient))
 
 
@@ -223,13 +219,8 @@ def _json_object(kind: type, parts: list[Converter], dialect: Dialect) -> tuple[
         if dialect.version is None or field.since <= dialect.version
     ]
 
-    former = aliases.FIELDS.get(kind.__name__, {}) if dialect.has_aliases else {}
-
     def to_json(value: Any) -> dict[str, Any]:
-        members = {name: convert(getattr(value, name)) for name, convert in written}
-        for name, field in former.items():
-            members[name] = _compile(field.annotation, dialect).to_json(field.derive(value))
-        return members
+        return {name: convert(getattr(value, name)) for name, convert in written}
 
     def from_json(value: Any) -> list[Any]:
         if not isinstance(value, dict):
@@ -343,7 +334,7 @@ def _union(annotation: Any, variants: Variants | None, dialect: Dialect) -> Conv
 def _family(family: type[Tagged], dialect: Dialect) -> Converter:
     """In CBOR [tag, encoding of the member]; in JSON an object whose `type` names the member."""
     known, version = dialect.vocabulary, dialect.version
-    writing = Dialect(None, version, False, dialect.has_aliases)
+    writing = Dialect(None, version, False)
 
     def to_plain(value: Any) -> list[Any]:
         if type(value) is Opaque:
@@ -367,7 +358,7 @@ def _family(family: type[Tagged], dialect: Dialect) -> Converter:
         member: Any = type(value)
         name = member.__name__
         return {
-            "type": aliases.EVENTS.get(name, name) if dialect.has_aliases else name,
+            "type": name,
             **_compile(member, writing).to_json(value),
         }
 

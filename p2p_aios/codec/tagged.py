@@ -21,7 +21,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import invariant
 
@@ -54,7 +53,6 @@ class Tagged:
             cls.LATER_TAG = later_tag
 
 
-@aliases.released_as("Sealed")
 @dataclass(frozen=True, slots=True)
 class Opaque:
     """A member of a family that is not in the vocabulary."""
@@ -62,6 +60,9 @@ class Opaque:
     tag: Annotated[int, Range(0, TAG_MAX)]
     data: Annotated[bytes, Size(0, MEMBER_BYTES_MAX)]
     """Canonical encoding of the member."""
+
+
+Opaque.__name__ = "Sealed"  # JSON and the explorer name each record by its class.
 
 
 class Vocabulary:
@@ -104,6 +105,3 @@ def is_family(kind: object) -> bool:
 
 def family_of(member: type[Tagged]) -> type[Tagged]:
     return next(base for base in member.__mro__ if Tagged in base.__bases__)
-
-
-aliases.attach(globals())

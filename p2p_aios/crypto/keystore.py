@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from p2p_aios import aliases
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.pkcs8 import decode_pem, decrypt_pem, encode_pem, encrypt_pem, malformed
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
@@ -103,6 +102,3 @@ def load_keystore(path: Path, passphrase: str | None) -> KeyPair:
 def is_encrypted(path: Path) -> bool:
     """Whether a key file needs a passphrase. Raises as `read_keystore`."""
     return read_keystore(path).is_encrypted
-
-
-aliases.attach(globals())

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.errors import Invalid, Trait, Unavailable
@@ -27,6 +26,3 @@ def read_answer(annotation: Any, value: Any, vocabulary: Vocabulary) -> Any:
 
 def hex_of(value: bytes | None) -> str | None:
     return None if value is None else value.hex()
-
-
-aliases.attach(globals())

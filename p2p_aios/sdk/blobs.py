@@ -8,7 +8,6 @@ from typing import Annotated, BinaryIO, Final
 
 import trio
 
-from p2p_aios import aliases
 from p2p_aios.codec.cid import (
     Hasher,
     cid_of,
@@ -184,6 +183,3 @@ async def _digest(file: BinaryIO, hasher: Hasher) -> bytes:
 
 def _mismatch(cid: Cid) -> Invalid:
     return Invalid("blob_mismatch", f"the node sent other bytes than those of {format_cid(cid)}")
-
-
-aliases.attach(globals())

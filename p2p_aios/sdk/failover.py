@@ -14,7 +14,6 @@ from typing import Any, BinaryIO, Final, TypeVar
 
 import trio
 
-from p2p_aios import aliases
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.credentials import ClientAccess
@@ -147,6 +146,3 @@ def hint_s(fault: Unavailable) -> float:
     """The pause that the node asks for, within the limit."""
     hinted_ms = fault.details.get("retry_ms", 0)
     return min(max(0, hinted_ms), HINT_MS_MAX) / 1000 if isinstance(hinted_ms, int) else 0.0
-
-
-aliases.attach(globals())

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING
 
-from p2p_aios import aliases
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.learning.queries import RoundView
@@ -111,6 +110,3 @@ class Subscriptions:
                 Trait.UNDECIDED,
             )
         return view, view.outcome
-
-
-aliases.attach(globals())

@@ -3,24 +3,21 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
-from p2p_aios.aliases import UNSTATED
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.parts import envelope_of
 from p2p_aios.params import Params
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.types.action import Action
 from p2p_aios.types.blob_checks import check_job, check_shard, check_task
-from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob
+from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.fairness import columns_of
-from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.learning import UNSTATED, SubmitTask
 
 
 async def prepare_action(
     blobs: Blobs, find_params: Callable[[], Awaitable[Params]], action: Action
 ) -> Action:
-    """The action, with values for what is UNSTATED in it. Raises as `check_inputs`."""
-    if isinstance(action, RegisterWorker) and action.bond == UNSTATED:
-        return replace(action, bond=(await find_params()).worker_bond_min)
+    """The action, with its test rows counted if it is a task. Raises as `check_inputs`."""
     if isinstance(action, SubmitTask):
         action = await count_test_rows(blobs, action)
     if isinstance(action, SubmitTask | SubmitJob):

@@ -18,7 +18,6 @@ from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
-from p2p_aios import aliases
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.state import StateReader
@@ -283,9 +282,6 @@ async def checked_anywhere[T](read: Callable[[], Awaitable[T]], nodes: Nodes) ->
                 raise
         nodes.leave()
     return await read()
-
-
-aliases.attach(globals())
 
 
 def _require_height(header: Header, height: Height) -> None:

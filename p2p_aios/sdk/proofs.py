@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import Since
@@ -165,6 +164,3 @@ def is_vouched(trusted: Committee, claimed: Committee, proof: FinalityProof) -> 
     signers = {claimed.members[seat].public_key for seat in proof.certificate.seats}
     weight = sum(member.weight for member in trusted.members if member.public_key in signers)
     return 3 * weight > sum(member.weight for member in trusted.members)
-
-
-aliases.attach(globals())

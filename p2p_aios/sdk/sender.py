@@ -9,7 +9,6 @@ from typing import Final, Protocol
 
 import trio
 
-from p2p_aios import aliases
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
@@ -301,6 +300,3 @@ class Sender:
                 # It has expired, or the account can no longer pay for it.
                 del sent[view.next_nonce]
         return await self._read()
-
-
-aliases.attach(globals())

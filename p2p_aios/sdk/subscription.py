@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from p2p_aios import aliases
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.failover import PAUSE_S_FIRST, PAUSE_S_MAX
@@ -264,6 +263,3 @@ class _Reader[T]:
 
     def _new(self, notices: Sequence[T]) -> list[T]:
         return [each for each in notices if self._progress.take(self._topic.height_of(each))]
-
-
-aliases.attach(globals())

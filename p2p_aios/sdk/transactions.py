@@ -7,7 +7,6 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
@@ -289,6 +288,3 @@ def _expired(id: Hash) -> Invalid:
         f"{id.hex()} was not included in time and cost nothing; send it again",
         Trait.LATER,
     )
-
-
-aliases.attach(globals())

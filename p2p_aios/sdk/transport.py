@@ -14,7 +14,6 @@ from typing import Any, BinaryIO, Final
 import httpcore
 import trio
 
-from p2p_aios import aliases
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.codec.url import bearer_header, check_token
 from p2p_aios.codec.versions import SCHEMA_VERSION
@@ -464,6 +463,3 @@ def _reason(error: Exception) -> str:
     if isinstance(error, httpcore.ReadTimeout):
         return "something listens there, but does not answer"
     return str(error) or type(error).__name__
-
-
-aliases.attach(globals())

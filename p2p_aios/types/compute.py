@@ -4,7 +4,6 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import Annotated, Any, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.crypto.hashing import sha256
@@ -359,6 +358,3 @@ class JobRefunded(Event, tag=21):
 
     def payments(self) -> Iterable[Payment]:
         return ((self.submitter, self.refunded),)
-
-
-aliases.attach(globals())

@@ -4,7 +4,6 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import Annotated
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.params import KINDS_COUNT
@@ -77,6 +76,3 @@ class EpochPaid(Event, tag=13):
     epoch: Epoch
     returned: Amount
     """What nobody has earned. It has gone back to the reserve."""
-
-
-aliases.attach(globals())

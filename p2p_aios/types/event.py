@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 from typing import Annotated
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Size
 from p2p_aios.codec.tagged import Tagged
 from p2p_aios.units import Address
@@ -29,6 +28,3 @@ class Event(Tagged):
 
 EVENTS_MAX = 65_536
 Events = Annotated[tuple[Event, ...], Size(0, EVENTS_MAX)]
-
-
-aliases.attach(globals())

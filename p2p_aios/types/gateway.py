@@ -14,7 +14,6 @@ raw blob frames as it announces. Everything is data: no frame ever holds code.
 from collections.abc import Mapping
 from typing import Annotated, Any, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import check_length
 from p2p_aios.codec.limits import Range, Size, Variants
@@ -259,6 +258,3 @@ def length_of(head: bytes) -> int:
     Raises Invalid(`frame_too_large`).
     """
     return check_length(int.from_bytes(head, "big"), FRAME_BYTES_MAX)
-
-
-aliases.attach(globals())

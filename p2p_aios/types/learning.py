@@ -9,7 +9,6 @@ from dataclasses import replace
 from enum import IntEnum
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import FIRST_SCHEMA, Since, members_since, version_of
@@ -44,6 +43,8 @@ ModelName = Annotated[str, Size(0, 64)]
 ModelNumber = Annotated[int, Range(1, 2**64 - 1)]
 """Place of a model record among all of the chain, from 1."""
 METRIC_ONE: Final = 10**6
+UNSTATED: Final = -1
+"""The `test_rows` of a task file that names its test shard by a CID. `sdk.inputs` counts them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,6 +367,3 @@ def result_seal(
     """It fixes the result without showing it, and is valid only for this validator and round."""
     where = task + round.to_bytes(8, "big") + validator
     return signing_digest("result-seal", chain_id, where + schema.encode(result) + salt)
-
-
-aliases.attach(globals())

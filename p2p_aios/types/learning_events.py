@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.event import Code, Event, Payment
@@ -196,6 +195,3 @@ class TaskFinished(Event, tag=40):
 
     def payments(self) -> Iterable[Payment]:
         return ((self.submitter, self.refunded),)
-
-
-aliases.attach(globals())

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import fields, is_dataclass
 from typing import Annotated, Any
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Size
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.crypto.keys import parse_address
@@ -40,8 +39,6 @@ class EventFilter:
 
 def make_filter(vocabulary: Vocabulary, kinds: Sequence[str], subject: str | None) -> EventFilter:
     """Raises Invalid: `unknown_event_kind`, `subject_malformed`."""
-    renamed = {former: today for today, former in aliases.EVENTS.items()}
-    kinds = [renamed.get(kind, kind) for kind in kinds]
     for kind in kinds:
         if vocabulary.find_named(Event, kind) is None:
             names = ", ".join(event.__name__ for event in vocabulary.members(Event))
@@ -124,6 +121,3 @@ def _bytes_in(value: Any) -> Iterator[bytes]:
             yield from _bytes_in(each)
     elif is_dataclass(value):
         yield from _named_by(value)
-
-
-aliases.attach(globals())

@@ -7,7 +7,6 @@ A response has at most `RESPONSE_BYTES_MAX` bytes.
 from collections.abc import Iterable
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.lazy_dataclass import dataclass
@@ -212,6 +211,3 @@ def blocks_that_fit(blocks: Iterable[FinalizedBlock], count: int) -> Blocks:
         if len(taken) == min(count, RANGE_BLOCKS_MAX):
             break
     return Blocks(tuple(taken[: certified or len(taken)]))
-
-
-aliases.attach(globals())

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.tagged import Vocabulary
@@ -167,6 +166,3 @@ def raw_digest(raw: bytes) -> Hash:
 def transaction_id(body: TransactionBody) -> Hash:
     """The digest that the sender signs. It is the id of the transaction, whatever the signature."""
     return signing_digest("transaction", body.chain_id, schema.encode(body))
-
-
-aliases.attach(globals())

@@ -7,7 +7,6 @@ Answers about the state are in `ledger/*/queries.py`. Views are not part of cons
 from enum import IntEnum
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.lazy_dataclass import dataclass
@@ -218,6 +217,3 @@ class ReceiptNotice:
 class BlobView:
     cid: Cid
     bytes: Natural
-
-
-aliases.attach(globals())

@@ -8,7 +8,6 @@ from p2p_aios.cli.shell.display import (
     emit,
     emit_fields,
     emit_json,
-    json_version,
     score_text,
     text_of,
 )
@@ -210,4 +209,4 @@ def describe_missing(rows: int, ranges: Sequence[tuple[int, int]]) -> str:
 def _emit_with(record: Any, **added: Any) -> None:
     """Print a record as JSON, with those of the further records that exist."""
     further = {name: schema.to_json(value) for name, value in added.items() if value is not None}
-    emit_json(schema.to_json(record, None, json_version()) | further)
+    emit_json(schema.to_json(record) | further)

@@ -25,18 +25,6 @@ from p2p_aios.types.views import Peers
 app = new_group("Run a node, and show its status.")
 
 
-@app.command(hidden=True)
-def validators() -> None:
-    """The former name of `aios validator list`.
-
-    \b
-    aios node validators
-    """
-    from p2p_aios.cli.validator.commands import show_list
-
-    show_list()
-
-
 @app.command()
 def run(config: ConfigOption = Path("node.toml")) -> None:
     """Run a node until you stop it with Ctrl-C or SIGTERM.

@@ -1,6 +1,5 @@
 """Prints values as text for people, or with `--json` as one JSON value per line."""
 
-import os
 import shutil
 import sys
 import types
@@ -13,7 +12,6 @@ from enum import IntEnum
 from itertools import takewhile
 from typing import Annotated, Any, Final, NewType, get_args, get_origin
 
-from p2p_aios.aliases import FORMER_SCHEMA
 from p2p_aios.cli.shell.names import named
 from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
@@ -62,17 +60,12 @@ def emit(value: Any, annotation: Any = None, *, apart: Collection[str] = ()) -> 
     """Print one value: as JSON, or with one field per line, without those that the caller prints
     apart."""
     if current().is_json:
-        emit_json(schema.to_json(value, annotation, json_version()))
+        emit_json(schema.to_json(value, annotation))
     elif is_dataclass(value):
         hidden = tuple(f"{name}." for name in apart)
         _print_fields([pair for pair in _flatten(value) if not f"{pair[0]}.".startswith(hidden)])
     else:
         say(text_of(value, annotation or type(value)))
-
-
-def json_version() -> int | None:
-    """Scripts for release 0.1.0a1 ask for its fields by the environment."""
-    return FORMER_SCHEMA if os.environ.get("AIOS_SCHEMA") == str(FORMER_SCHEMA) else None
 
 
 def emit_fields(values: dict[str, Any]) -> None:
@@ -86,7 +79,7 @@ def emit_fields(values: dict[str, Any]) -> None:
 def emit_table(entries: Sequence[Any], annotation: Any, columns: Sequence[str]) -> None:
     """Print a list: as a JSON array, or as a table of the given fields (`a.b` if nested)."""
     if current().is_json:
-        emit_json(schema.to_json(entries, annotation, json_version()))
+        emit_json(schema.to_json(entries, annotation))
         return
     if entries:
         known = {field.name for field in fields(entries[0])}

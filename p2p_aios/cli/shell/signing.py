@@ -14,7 +14,7 @@ from p2p_aios.cli.shell.arguments import (
     signing_name,
     unlock,
 )
-from p2p_aios.cli.shell.display import emit_fields, json_version, text_of
+from p2p_aios.cli.shell.display import emit_fields, text_of
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
@@ -96,8 +96,8 @@ def submit(
 
     id, status = ask(run)
     if current().is_json:
-        sent = {"id": id.hex()} if status is None else schema.to_json(status, None, json_version())
-        emit_fields(sent if warnings is None or json_version() else sent | {"warnings": warnings})
+        sent = {"id": id.hex()} if status is None else schema.to_json(status)
+        emit_fields(sent if warnings is None else sent | {"warnings": warnings})
     elif status is None or not shows_fee:
         emit_fields({"id": id.hex()})
     else:

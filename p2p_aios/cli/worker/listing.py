@@ -12,7 +12,6 @@ from compute.sdk.sites import list_sites
 from p2p_aios.cli.shell.display import (
     COLUMN_GAP,
     emit_json,
-    json_version,
     plain_text,
     print_table,
     text_of,
@@ -79,11 +78,10 @@ async def _count_work(client: Client) -> tuple[dict[Address, WorkerTotals], list
 
 
 def _emit_workers(workers: Workers) -> None:
-    entries = schema.to_json(workers, Workers, json_version())
-    if json_version() is None:
-        totals, _ = ask(_count_work)
-        for worker, entry in zip(workers, entries, strict=True):
-            entry["totals"] = schema.to_json(totals.get(worker.address), WorkerTotals | None)
+    entries = schema.to_json(workers, Workers)
+    totals, _ = ask(_count_work)
+    for worker, entry in zip(workers, entries, strict=True):
+        entry["totals"] = schema.to_json(totals.get(worker.address), WorkerTotals | None)
     emit_json(entries)
 
 

@@ -2,7 +2,6 @@
 
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
@@ -321,6 +320,3 @@ def get_row_offer(state: State, _: Params, asked: GetRowOffer) -> RowOffer | Non
 
 
 QUERIES: Final = (get_row_offer, get_task, list_tasks, get_round, list_rounds)
-
-
-aliases.attach(globals())

@@ -52,7 +52,7 @@ from p2p_aios.ledger.storage.records import (
     WAITING,
     WEIGHT_SUMS,
     ProviderIndex,
-    StorageEscrow,
+    Purse,
 )
 from p2p_aios.params import Params
 from p2p_aios.types.grants import FileGranted, GrantRevoked
@@ -91,7 +91,7 @@ def _fee_bytes(_: Params, order: OrderStorage) -> int:
 
 
 def _first_records(state: State) -> None:
-    state.put(STORAGE_ESCROW, b"", StorageEscrow(Amount(0)))
+    state.put(STORAGE_ESCROW, b"", Purse(Amount(0)))
     state.put(PROVIDER_INDEX, b"", ProviderIndex((), (), ()))
 
 

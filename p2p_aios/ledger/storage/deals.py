@@ -41,8 +41,8 @@ from p2p_aios.ledger.storage.records import (
     RECENT_MAX,
     STORAGE_ESCROW,
     Deal,
+    Purse,
     RecentDeals,
-    StorageEscrow,
     StoredColumn,
 )
 from p2p_aios.params import Params
@@ -232,13 +232,13 @@ def end_deal(env: Environment, deal: Deal) -> None:
 def spend(state: State, amount: int) -> None:
     """Take units from the escrow. The caller must put them somewhere else in the same block."""
     escrow = state.require(STORAGE_ESCROW)
-    state.put(STORAGE_ESCROW, b"", StorageEscrow(Amount(escrow.amount - amount)))
+    state.put(STORAGE_ESCROW, b"", Purse(Amount(escrow.amount - amount)))
 
 
 def _pay(state: State, sender: Address, cost: int) -> None:
     debit(state, sender, cost)
     escrow = state.require(STORAGE_ESCROW)
-    state.put(STORAGE_ESCROW, b"", StorageEscrow(Amount(escrow.amount + cost)))
+    state.put(STORAGE_ESCROW, b"", Purse(Amount(escrow.amount + cost)))
 
 
 def _forget(state: State, deal: Deal) -> None:

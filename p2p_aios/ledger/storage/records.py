@@ -2,7 +2,6 @@
 
 from typing import Annotated, Final
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.marks import Marks
@@ -230,15 +229,14 @@ class OwnedDeal:
     deal: DealId
 
 
-@aliases.released_as("Purse")
 @dataclass(frozen=True, slots=True)
-class StorageEscrow:
+class Purse:
     """What the owners of all files have paid in advance."""
 
     amount: Amount
 
 
-STORAGE_ESCROW: Final = table(b"\x20", StorageEscrow, holds=lambda escrow: escrow.amount)
+STORAGE_ESCROW: Final = table(b"\x20", Purse, holds=lambda escrow: escrow.amount)
 PROVIDERS: Final = table(
     b"\x21",
     Provider,

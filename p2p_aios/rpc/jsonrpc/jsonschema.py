@@ -14,7 +14,6 @@ import typing
 from dataclasses import is_dataclass
 from typing import Annotated, Any, Final, NewType, Union, get_args, get_origin
 
-from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
 from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, record_fields
@@ -46,7 +45,6 @@ class Schemas:
     def __init__(self, prefix: str, vocabulary: Vocabulary, version: int = SCHEMA_VERSION) -> None:
         """prefix: the place of `named` in the document. version: as for `schema.to_json`."""
         self._version = max(version, FIRST_SCHEMA)
-        self._has_aliases = version == aliases.FORMER_SCHEMA
         self._vocabulary = vocabulary
         self.named: dict[str, Schema] = {}
         self._prefix = prefix
@@ -109,10 +107,6 @@ class Schemas:
         shown = [field for field in record_fields(kind) if field.since <= self._version]
         added = {field.name for field in shown if field.is_added}
         properties = {field.name: self.of(field.annotation) for field in shown}
-        if self._has_aliases:
-            former = aliases.FIELDS.get(kind.__name__, {})
-            properties |= {name: self.of(field.annotation) for name, field in former.items()}
-            tag = tag and aliases.EVENTS.get(tag, tag)
         if tag is not None:
             properties = {"type": {"const": tag}, **properties}
         described = _summary(kind)

@@ -1,12 +1,13 @@
-"""Command lines and files of release 0.1.0a1."""
+"""Task files and key files that were written for release 0.1.0a1."""
 
 import pytest
 
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.crypto.keystore import export_public_pem, save_keystore
+from p2p_aios.crypto.keystore import save_keystore
+from p2p_aios.crypto.publichalf import encode_public_pem
 from tests.cli.command_lines import BASE, SHARD
-from tests.rpc.world import ALICE, VALIDATOR
+from tests.rpc.world import ALICE
 
 TASK = """\
 rounds = 2
@@ -18,15 +19,6 @@ plan = {{ epochs = 4, batch = 16, learning_rate = 0.05 }}
 """
 FILES = 'base_file = "base.bin"\ntest_shard_file = "test.bin"'
 CIDS = f'base = "{format_cid(cid_of(BASE))}"\ntest_shard = "{format_cid(cid_of(SHARD))}"'
-
-
-@pytest.mark.usefixtures("node")
-def test_the_validators_are_listed_under_node(run):
-    (former,) = run("node", "validators", "--json").json
-    (present,) = run("validator", "list", "--json").json
-    # Their counts of blocks may differ: the chain goes on.
-    assert former.keys() == present.keys()
-    assert former["address"] == present["address"] == format_address(VALIDATOR.address)
 
 
 @pytest.mark.usefixtures("keys", "node")
@@ -41,8 +33,6 @@ def test_a_task_file_with_a_rule_is_submitted_and_shown(blobs, run, tmp_path, mo
     task = run("learn", "show", id, "--json").json["specification"]
     assert (task["aggregation"]["rule"], task["aggregation"]["preparations"]) == ("mean", [])
     assert "rule" not in task
-    monkeypatch.setenv("AIOS_SCHEMA", "0")
-    assert run("learn", "show", id, "--json").json["specification"]["rule"] == "mean"
 
 
 @pytest.mark.usefixtures("keys")
@@ -56,7 +46,7 @@ def test_a_task_file_has_a_rule_or_an_aggregation(run, tmp_path):
 def test_an_encrypted_key_is_listed_shown_and_used(run, home, monkeypatch):
     """Its .pub file has only the public key."""
     save_keystore(home / "keys" / "old.pem", ALICE, "a passphrase")
-    (home / "keys" / "old.pub").write_text(export_public_pem(ALICE))
+    (home / "keys" / "old.pub").write_text(encode_public_pem(ALICE.public_key))
     address = format_address(ALICE.address)
     assert [key["address"] for key in run("key", "list", "--json").json] == [address]
     assert run("key", "show", "old", "--json").json["address"] == address
