@@ -9,7 +9,6 @@ from typing import Any, Final, NamedTuple
 
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.codec.limits import WIDE_BYTES, Range, Size
-from p2p_aios.codec.versions import member_for
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 
@@ -113,7 +112,7 @@ def _utf8_length(text: str) -> int:
         return -1
 
 
-def enumeration(kind: type, version: int | None = None) -> Converter:
+def enumeration(kind: type) -> Converter:
     members = {int(member): member for member in kind}  # type: ignore[attr-defined]
     names = {member.name.lower(): int(member) for member in members.values()}
 
@@ -127,7 +126,7 @@ def enumeration(kind: type, version: int | None = None) -> Converter:
             raise mismatch(f"one of {sorted(names)}", value)
         return names[value]
 
-    words = {member: member_for(member, version).name.lower() for member in members.values()}
+    words = {member: member.name.lower() for member in members.values()}
     return Converter(int, from_plain, words.__getitem__, from_json)
 
 

@@ -39,11 +39,7 @@ class Range:
 
 @dataclass(frozen=True, slots=True)
 class Widened:
-    """Marks an integer or a tuple whose upper limit was raised after a release.
-
-    In a view, an older client gets the former limit, or as many items as that allows. It would
-    refuse the whole answer otherwise.
-    """
+    """Marks an integer or a tuple whose upper limit was raised after a release."""
 
     version: int
     """The schema version that a larger value needs (`codec.versions`)."""
@@ -51,9 +47,6 @@ class Widened:
 
     def is_needed(self, value: int | tuple[object, ...]) -> bool:
         return (value if isinstance(value, int) else len(value)) > self.former_most
-
-    def narrow(self, value: int | tuple[object, ...]) -> int | tuple[object, ...]:
-        return min(value, self.former_most) if isinstance(value, int) else value[: self.former_most]
 
 
 @dataclass(frozen=True, slots=True, eq=False)

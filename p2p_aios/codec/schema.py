@@ -34,9 +34,9 @@ from p2p_aios.codec.converters import (
     typed,
     unchanged,
 )
-from p2p_aios.codec.limits import Range, Size, Variants, Widened
+from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary, is_family
-from p2p_aios.codec.versions import FIRST_SCHEMA, field_reader, record_fields, version_of
+from p2p_aios.codec.versions import field_reader, record_fields, version_of
 from p2p_aios.errors import Invalid
 
 NAME_SHOWN_MAX: Final = 64
@@ -98,8 +98,8 @@ def to_json(value: Any, annotation: Any = None, version: int | None = None) -> A
 
     Amounts become decimal strings of units, because JavaScript cannot hold them exactly.
 
-    version: the schema version of the reader. Newer fields are left out. A member of a family that
-    needs a newer version is `Opaque`, so that the reader can still calculate its hash.
+    version: leaves out the fields of newer schema versions. With `version_of(value)` nothing is
+    lost, and a stored text, or its hash, stays the same when its record gains fields.
     """
     return converter(annotation or type(value), version=version).to_json(value)
 
@@ -127,8 +127,6 @@ def _find_converter(
     annotation: Any, vocabulary: Vocabulary | None, version: int | None, is_lenient: bool
 ) -> Converter:
     """Each message asks several times, and making a `Dialect` takes longer than the search."""
-    if version is not None:
-        version = max(version, FIRST_SCHEMA)
     return _compile(annotation, Dialect(vocabulary, version, is_lenient))
 
 
@@ -148,7 +146,7 @@ def _compile(annotation: Any, dialect: Dialect) -> Converter:
     size = next((b for b in bounds if isinstance(b, Size)), None)
     if annotation is int:
         span = next((b for b in bounds if isinstance(b, Range)), UINT64)
-        return _narrowed(integer(span, alias), bounds, dialect)
+        return integer(span, alias)
     if annotation is bool:
         return Converter(unchanged, typed(bool), unchanged, typed(bool))
     if annotation in (bytes, str):
@@ -156,26 +154,18 @@ def _compile(annotation: Any, dialect: Dialect) -> Converter:
             raise TypeError(f"{alias or annotation} needs a Size")
         return octets(size, alias) if annotation is bytes else text(size, alias)
     if isinstance(annotation, type) and issubclass(annotation, int):
-        return enumeration(annotation, dialect.version)
+        return enumeration(annotation)
     if is_family(annotation):
         return _family(annotation, dialect)
     if is_dataclass(annotation):
         return _record(typing.cast(type, annotation), dialect)
     origin = get_origin(annotation)
     if origin is tuple:
-        return _narrowed(_sequence(get_args(annotation), size, dialect), bounds, dialect)
+        return _sequence(get_args(annotation), size, dialect)
     if origin in (Union, types.UnionType):
         variants = next((b for b in bounds if isinstance(b, Variants)), None)
         return _union(annotation, variants, dialect)
     raise TypeError(f"no schema for {annotation!r}")
-
-
-def _narrowed(whole: Converter, bounds: list[Any], dialect: Dialect) -> Converter:
-    """For a reader that knows only the former limit of a `Widened` value."""
-    widened = next((b for b in bounds if isinstance(b, Widened)), None)
-    if widened is None or dialect.version is None or dialect.version >= widened.version:
-        return whole
-    return whole._replace(to_json=lambda value: whole.to_json(widened.narrow(value)))
 
 
 def _record(kind: type, dialect: Dialect) -> Converter:
@@ -333,8 +323,7 @@ def _union(annotation: Any, variants: Variants | None, dialect: Dialect) -> Conv
 
 def _family(family: type[Tagged], dialect: Dialect) -> Converter:
     """In CBOR [tag, encoding of the member]; in JSON an object whose `type` names the member."""
-    known, version = dialect.vocabulary, dialect.version
-    writing = Dialect(None, version, False)
+    known, writing = dialect.vocabulary, Dialect(None, dialect.version, False)
 
     def to_plain(value: Any) -> list[Any]:
         if type(value) is Opaque:
@@ -353,14 +342,8 @@ def _family(family: type[Tagged], dialect: Dialect) -> Converter:
         return converter(member).from_plain(plain)
 
     def to_json(value: Any) -> dict[str, Any]:
-        if version is not None and version_of(value) > version:
-            value = Opaque(*to_plain(value))
         member: Any = type(value)
-        name = member.__name__
-        return {
-            "type": name,
-            **_compile(member, writing).to_json(value),
-        }
+        return {"type": member.__name__, **_compile(member, writing).to_json(value)}
 
     def from_json(value: Any) -> list[Any]:
         name = value.get("type") if isinstance(value, dict) else None

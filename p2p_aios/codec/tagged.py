@@ -38,8 +38,8 @@ class Tagged:
     SINCE: ClassVar[int] = 1
     """The schema version that added the member (`codec.versions`)."""
     LATER_TAG: ClassVar[int | None] = None
-    """If given, the tag of each value that needs a later schema version than `SINCE`. An older
-    program passes over an unknown tag, but cannot read new fields under a known one."""
+    """If given, the tag of each value that needs a later schema version than `SINCE`. It is
+    part of the encoding of those values."""
 
     def __init_subclass__(
         cls, tag: int | None = None, since: int | None = None, later_tag: int | None = None

@@ -5,7 +5,7 @@
         ...
         name: Annotated[Name, Since(2)] = ""        # a field: at the end, and with a default
 
-    @members_since(2, RECIPE="TORCH")               # a member, and what older clients see for it
+    @members_since(2, "RECIPE")                     # a member of an enumeration
     class ModelKind(IntEnum): ...
 
     Variants({1: Ping, 2: Pong}, since={2: 2})      # a member of a union, by its tag
@@ -20,8 +20,7 @@
 
 Added fields at the end of a record are not encoded while they have their defaults. So a value that
 uses no addition keeps its bytes and its hash. `version_of` tells which version a value needs: the
-ledger refuses an action that is newer than its chapter, and the RPC shapes answers for the version
-of the client.
+ledger refuses an action that is newer than its chapter.
 """
 
 import types
@@ -113,37 +112,15 @@ def field_reader(kind: type) -> Callable[[Any], Any]:
     return read_without_defaults if defaults else read
 
 
-def members_since(
-    version: int, *names: str, **stand_ins: str
-) -> Callable[[Enumeration], Enumeration]:
-    """Marks members that were added to a released enumeration.
-
-    stand_ins: members that can appear in a view, each with the one that older clients get instead.
-    They would refuse the whole answer for a word that they do not know.
-    """
+def members_since(version: int, *names: str) -> Callable[[Enumeration], Enumeration]:
+    """Marks members that were added to a released enumeration."""
 
     def mark(kind: Enumeration) -> Enumeration:
-        added = {kind[name]: version for name in (*names, *stand_ins)}
+        added = {kind[name]: version for name in names}
         kind.__added__ = {**added_members(kind), **added}  # type: ignore[attr-defined]
-        older = {kind[name]: kind[other] for name, other in stand_ins.items()}
-        kind.__stand_ins__ = {**_stand_ins(kind), **older}  # type: ignore[attr-defined]
         return kind
 
     return mark
-
-
-def member_for(member: Any, version: int | None) -> Any:
-    """The member of an enumeration that a reader of this schema version gets."""
-    kind = type(member)
-    while version is not None and added_members(kind).get(member, FIRST_SCHEMA) > version:
-        if member not in _stand_ins(kind):
-            break
-        member = _stand_ins(kind)[member]
-    return member
-
-
-def _stand_ins(kind: type) -> Mapping[Any, Any]:
-    return getattr(kind, "__stand_ins__", {})
 
 
 def added_members(kind: type) -> Mapping[Any, int]:

@@ -68,7 +68,7 @@ from p2p_aios.codec.url import check_token, format_url, parse_url
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc.config import URLS_MAX, DefaultSchema, RpcLimits
+from p2p_aios.rpc.config import URLS_MAX, RpcLimits
 from p2p_aios.system.paths import expand_home, with_folders
 from p2p_aios.types.batch_api import API_KEYS_MAX, KEY_NAME_BYTES_MAX
 from p2p_aios.types.brought import BroughtMib
@@ -132,8 +132,6 @@ class RpcSection:
     """Whether the node keeps an index of accounts, for `account.history`. What it costs is in
     docs/reference/benchmarks.md. The node makes it from the chain, so this can always change."""
     limits: RpcLimits = field(default_factory=RpcLimits)
-    default_schema: DefaultSchema = 1
-    """For clients that name no schema version. 0 adds the fields of release 0.1.0a1."""
     tls_certificate: Path | None = None
     """PEM file with the certificate and its chain. With it, other machines must speak TLS."""
     tls_key: Path | None = None
@@ -335,6 +333,8 @@ def load_config(path: Path) -> NodeConfig:
         raise Unavailable("config_unreadable", str(fault)) from None
     except FileMalformed as fault:
         raise Invalid("config_malformed", f"{path}: {fault}") from None
+    if isinstance(rpc := document.get("rpc"), dict):
+        rpc.pop("default_schema", None)  # Stored files up to 0.15.0 may have it. It has no effect.
     config = _section(NodeConfig, document, path.parent.resolve(), "")
     _check_values(config)
     if config.jobs is not None and config.jobs.models:

@@ -79,7 +79,6 @@ listen = {rpc_listen}
 # history = true                    # whether the node keeps the histories of accounts
 # niceness = 10                     # how far the RPC gives way to the node, from 0 to 19
 # trusts_loopback = false           # whether this machine needs the token only for job.run
-# default_schema = 1                # 0 adds the fields of release 0.1.0a1 to its answers
 
 # [rpc.limits]                      # limits for clients; these are the defaults
 # calls_per_s = 200                 # from one address without the token

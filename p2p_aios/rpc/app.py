@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 from starlette.applications import Starlette
-from starlette.requests import HTTPConnection, Request
+from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import BaseRoute, Route, WebSocketRoute
 from starlette.types import ASGIApp
@@ -29,7 +29,7 @@ from p2p_aios.rpc.http.bodies import JSON_TYPE, CountedResponse, Unsent, read_bo
 from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.http.gate import MembersGate
 from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher, CallMeter
-from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
+from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods import make_methods
 from p2p_aios.rpc.probes import Probes
 from p2p_aios.rpc.transfer.blobs import BlobRoutes
@@ -43,8 +43,6 @@ REQUESTS_MAX: Final = 256
 """Largest number of JSON-RPC messages at the same time. Most of them may be waiting for a block."""
 SIGN_IN_CALLS: Final = 2
 """To check a signature counts as so many calls."""
-CLOSE_REFUSED: Final = 1008
-"""Close code of a WebSocket whose URL is wrong (RFC 6455 §7.4.1: policy violation)."""
 
 
 class RpcApp:
@@ -70,7 +68,7 @@ class RpcApp:
             take(self._requests)
             try:
                 body = await read_body(request, self._limits.body_bytes_max, BODY_S_MAX)
-                answer = await self._dispatcher(request, caller_of(request)).answer(body)
+                answer = await self._dispatcher(caller_of(request)).answer(body)
             finally:
                 self._requests.release()
         except (Invalid, Unavailable) as fault:
@@ -81,24 +79,18 @@ class RpcApp:
 
     async def open_session(self, socket: WebSocket) -> None:
         """`/ws`"""
-        try:
-            dispatcher = self._dispatcher(socket, caller_of(socket))
-        except Invalid as fault:
-            await socket.accept()
-            await socket.close(CLOSE_REFUSED, fault.code)
-            return
+        dispatcher = self._dispatcher(caller_of(socket))
 
         async def renew() -> CallDispatcher:
             caller = await self._access.identify(host_of(socket), socket.headers)
             # The socket of a member outlasts its token. The gate ends it with the membership.
-            return dispatcher if caller.is_stranger else self._dispatcher(socket, caller)
+            return dispatcher if caller.is_stranger else self._dispatcher(caller)
 
         await WebSocketSession(socket, dispatcher, self._unsent, renew).run()
 
-    def _dispatcher(self, request: HTTPConnection, caller: Caller) -> CallDispatcher:
-        version = read_schema(request.query_params, self._service.schema)
+    def _dispatcher(self, caller: Caller) -> CallDispatcher:
         return CallDispatcher(
-            self._service.for_client(caller, version),
+            self._service.for_client(caller),
             self._methods,
             caller.is_operator,
             self._limits.batch_max,

@@ -4,14 +4,10 @@ from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import FIRST_SCHEMA
 
 BATCH_MAX: Final = 100
 """Largest number of calls in one message."""
 URLS_MAX: Final = 16
-DefaultSchema = Annotated[int, Range(0, FIRST_SCHEMA)]
-"""The schema version for clients that name none. 0 serves programs for release 0.1.0a1. The client
-of 0.1.0 refuses its fields."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +53,6 @@ class RpcConfig:
     token: Annotated[str, Size(16, 256)] | None = field(default=None, repr=False)
     """Bearer token for methods that change the state. If it is None, everybody may call them."""
     limits: RpcLimits = field(default_factory=RpcLimits)
-    default_schema: DefaultSchema = FIRST_SCHEMA
     tls_certificate: Annotated[str, Size(1, 4096)] | None = None
     """Path of a PEM file. With it, other machines must speak TLS."""
     tls_key: Annotated[str, Size(1, 4096)] | None = None

@@ -72,7 +72,6 @@ async def serve_rpc(
         feed,
         rulebook,
         fetches=Fetches(config.limits),
-        schema=config.default_schema,
         quotas=UploadQuotas(backend, standings, config.limits),
         jobs=jobs,
     )

@@ -64,16 +64,15 @@ class Wanted:
 
     async def select(self, finalized: Finalized, service: Service) -> Iterable[str]:
         """The notices of one block, as JSON texts, each written only once for all subscribers."""
-        version = service.schema
         match self.topic:
             case "blocks":
-                return (finalized.summary_text(version),)
+                return (finalized.summary_text,)
             case "events":
-                return finalized.events.texts(self.kinds, self.subject, version)
+                return finalized.events.texts(self.kinds, self.subject)
             case "receipts":
-                return finalized.receipts.texts(self.kinds, self.subject, version)
+                return finalized.receipts.texts(self.kinds, self.subject)
             case _:
-                return await finalized.round_texts(service.backend, self.subject, version)
+                return await finalized.round_texts(service.backend, self.subject)
 
 
 def read_topic(asked: Subscribe, vocabulary: Vocabulary) -> Wanted:

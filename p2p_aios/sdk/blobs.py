@@ -124,11 +124,7 @@ class Blobs:
         return await self._calls.ask(bool, "blob.has", cid=format_cid(cid))
 
     async def retention(self, cids: Sequence[Cid] = ()) -> Retention:
-        """Until when the node keeps these blobs (at most 100), and how full its store is.
-
-        Raises Invalid(`unknown_method`) if the node is of version 0.1, which keeps all blobs only
-        for a challenge window.
-        """
+        """Until when the node keeps these blobs (at most 100), and how full its store is."""
         return await self._calls.ask(Retention, "blob.retention", cids=[*map(format_cid, cids)])
 
     async def read_room(self) -> Retention:

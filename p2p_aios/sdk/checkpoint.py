@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.versions import version_of
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.proofs import Trusted
@@ -31,8 +30,7 @@ def read_checkpoint(path: Path) -> Trusted:
 
 def encode_checkpoint(trusted: Trusted) -> bytes:
     """The content of a file that `read_checkpoint` reads."""
-    document = schema.to_json(trusted, version=version_of(trusted))
-    return json.dumps(document, indent=1).encode() + b"\n"
+    return json.dumps(schema.to_json(trusted), indent=1).encode() + b"\n"
 
 
 def renew_checkpoint(path: Path, trusted: Trusted) -> None:

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Any, Protocol, TypeVar
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.versions import version_of
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.money.queries import AccountView, GetAccount, get_account
 from p2p_aios.ledger.query import Query
@@ -116,8 +115,7 @@ class PlainReader:
 
 
 def _params(asked: object, height: Height | None) -> dict[str, Any]:
-    """An older node refuses added parameters, even at their defaults."""
-    return {**schema.to_json(asked, version=version_of(asked)), "height": height}
+    return {**schema.to_json(asked), "height": height}
 
 
 def _nothing_trusted() -> Invalid:

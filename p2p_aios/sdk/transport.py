@@ -16,7 +16,6 @@ import trio
 
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.codec.url import bearer_header, check_token
-from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.authorities import read_authorities, tls_fault
@@ -42,8 +41,8 @@ SIGN_IN_BYTES_MAX: Final = 4096
 CONNECTIONS_MAX: Final = 16
 IDLE_S_MAX: Final = 5
 """An idle connection is closed after this time."""
-SCHEMA_QUERY: Final = f"?schema={SCHEMA_VERSION}"
-"""Tells a node which additions to its answers this client knows. An older node ignores it."""
+SCHEMA_QUERY: Final = "?schema=latest"
+"""Nodes ignore it, except those of 0.15.0: without it they would silently leave out fields."""
 TRAITS: Final = {trait.name.lower(): trait for trait in Trait}
 """Traits by their names in an answer."""
 

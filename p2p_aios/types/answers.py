@@ -44,8 +44,8 @@ DisputeId = Hash
 """Id of the transaction that opened the dispute."""
 
 
-@members_since(4, RERANK="CLASSIFY")
-@members_since(3, COMPLETE="CHAT")
+@members_since(4, "RERANK")
+@members_since(3, "COMPLETE")
 class Skill(IntEnum):
     """What is asked of a model."""
 

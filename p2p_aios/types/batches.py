@@ -25,7 +25,7 @@ NEWEST_ANSWERS: Final = 3
 later version names an engine."""
 
 
-@members_since(4, RERANK="PREDICT")
+@members_since(4, "RERANK")
 class BatchTask(IntEnum):
     EMBED = 1
     PREDICT = 2

@@ -25,7 +25,7 @@ JobId = Hash
 """Id of the transaction that submitted the job."""
 
 
-@members_since(3, BATCH="EVALUATE")
+@members_since(3, "BATCH")
 class JobKind(IntEnum):
     """The kinds of job that workers can run. Their arguments are data, never code."""
 

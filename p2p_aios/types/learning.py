@@ -238,7 +238,7 @@ Impact = Annotated[int, Range(-(2**62), 2**62)]
 is negative if the update made the model worse."""
 
 
-@members_since(2, SUM_HIDDEN="NO_CHANGE", SUM_GARBAGE="NO_CHANGE")
+@members_since(2, "SUM_HIDDEN", "SUM_GARBAGE")
 class Reason(IntEnum):
     """Why an accepted update was paid, or not."""
 

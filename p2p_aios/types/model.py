@@ -25,7 +25,7 @@ ModulePath = Annotated[str, Size(0, 128)]
 _MODULE_PATH: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*", re.ASCII)
 
 
-@members_since(2, RECIPE="TORCH")
+@members_since(2, "RECIPE")
 class ModelKind(IntEnum):
     LINEAR = 1
     """Eq. (5): f(x) = θ_0 + Σ θ_i x_i, with one such function for each class. Their softmax gives

@@ -73,7 +73,7 @@ class WorkTotals:
     blocks: CountedBlocks
 
 
-@members_since(5, DECLINED="TAKEN_BACK")
+@members_since(5, "DECLINED")
 class AttemptState(IntEnum):
     RUNNING = 1
     DELIVERED = 2
@@ -179,7 +179,7 @@ class BatchTotals:
     """Its first job."""
     submitter: Address
     task: BatchTask
-    """For older clients. It is `predict` for a task that they do not know."""
+    """It is `predict` for every task that only `engine` can name."""
     model: Text
     """The pretrained model, as the submitter names it. Empty if there is none."""
     begun_ms: Millis

@@ -12,7 +12,6 @@ from typing import Any, Final
 import trio
 
 from compute.contributor.api import read_site_config, run_site
-from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, first_error, invariant
 from p2p_aios.explorer.files import explorer_routes
@@ -128,7 +127,7 @@ async def _start_node(
 
 async def _serve(solo: Solo, node: NodePlan, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
     """Uploads, events and the explorer go over the port. The calls of this process need none."""
-    service, config = Service(solo, solo.feed, schema=SCHEMA_VERSION), RpcConfig(port=node.rpc_port)
+    service, config = Service(solo, solo.feed), RpcConfig(port=node.rpc_port)
     calls = CallDispatcher(service, make_methods(service.rulebook), is_authorized=True)
     with offer_shortcut(node.url, Shortcut(calls.answer, solo.blobs.get)):
         await serve_rpc(solo, solo.feed, config, explorer_routes(), task_status=task_status)

@@ -130,15 +130,13 @@ def test_a_value_needs_the_version_of_its_newest_part(value: object, version: in
     assert version_of(value) == version
 
 
-def test_a_higher_limit_needs_its_version_and_is_hidden_from_older_readers() -> None:
+def test_a_higher_limit_needs_its_version() -> None:
     count = Annotated[int, Range(0, 99), Widened(4, 9)]
     colours = Annotated[tuple[Colour, ...], Size(0, 9), Widened(5, 2)]
     shelf = make_dataclass("Shelf", [("count", count), ("colours", colours)], frozen=True)
     red, full = (Colour.RED,), shelf(10, (Colour.RED,) * 3)
     values = shelf(9, red * 2), shelf(9, (Colour.BLUE,)), shelf(10, red), full
     assert list(map(version_of, values)) == [1, 2, 4, 5]
-    told = [schema.from_json(shelf, schema.to_json(full, version=n)) for n in (3, 4, 5, None)]
-    assert told == [shelf(9, red * 2), shelf(10, red * 2), full, full]
 
 
 def test_an_older_program_passes_over_a_value_with_a_later_tag() -> None:
@@ -155,7 +153,7 @@ def test_an_older_program_passes_over_a_value_with_a_later_tag() -> None:
     data, content = schema.encode(box), schema.encode(box.letter)
     assert schema.decode(Box, data, vocabulary=newer) == box
     assert schema.from_json(Box, schema.to_json(box), newer) == box
-    assert schema.from_json(Box, schema.to_json(box, version=1), older) == Box(Opaque(7, content))
+    assert schema.decode(Box, data, vocabulary=older) == Box(Opaque(7, content))
     for wrong in (Opaque(1, content), Opaque(7, schema.encode(Retagged(1, ())))):
         with pytest.raises(Invalid, match="cbor_not_canonical"):
             schema.decode(Box, schema.encode(Box(wrong)), vocabulary=newer)
@@ -168,12 +166,11 @@ def test_an_added_member_of_a_union_needs_its_version() -> None:
     assert version_of(parcel((0, Box(Postcard())))) == 4
 
 
-@given(letters | st.just(Postcard()), st.integers(1, 3))
-def test_an_older_reader_gets_the_same_hash_from_json(letter: Letter, version: int) -> None:
-    told = schema.to_json(Box(letter), version=version)
-    assert ("weight" in told) == (version > 1)
-    assert (told["letter"]["type"] == "Sealed") == (version_of(letter) > version)
-    assert schema.encode(schema.from_json(Box, told, KNOWN)) == schema.encode(Box(letter))
+@given(letters | st.just(Postcard()))
+def test_the_json_of_its_own_version_holds_the_whole_value(letter: Letter) -> None:
+    told = schema.to_json(Box(letter), version=version_of(letter))
+    assert ("weight" in told) == (version_of(letter) > 1)
+    assert schema.from_json(Box, told, KNOWN) == Box(letter)
 
 
 def test_only_a_lenient_reader_ignores_unknown_fields() -> None:

@@ -184,7 +184,7 @@ async def test_the_page_encodes_added_fields_as_the_node_does(chain: Chain, tmp_
     shapes.of(Box), shapes.of(Opaque)
     letters = [Grown(1, (Colour.RED,)), Grown(1, (), Stamp(2)), Grown(1, (), copy_to=OTHER)]
     boxes = [Box(letter, weight) for letter in (*letters, Postcard()) for weight in (0, 3)]
-    pairs = [(box, None) for box in boxes] + [(Box(letter), 1) for letter in letters]
+    pairs = [(box, None) for box in boxes] + [(Box(letters[0]), 1)]
     check = f"""([json, hex]) => {{
         const shapes = new proof.Shapes({{ types: {json.dumps(shapes.named)} }});
         const decoded = shapes.decode("Box", proof.hexToBytes(hex));

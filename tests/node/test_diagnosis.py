@@ -115,10 +115,9 @@ def test_a_problem_is_logged_at_its_beginning_now_and_then_and_at_its_end(caplog
     ]
 
 
-def test_problems_always_fit_into_a_status_and_old_clients_get_none():
+def test_problems_always_fit_into_a_status():
     problems = Problems()
     many = [NodeProblem(f"p{number}", "ü" * 5000, number == 50, "x") for number in range(60)]
     problems.report("test", *many)
     status = replace(STATUS, problems=problems.current())
     assert schema.decode(type(status), schema.encode(status)).problems[0].code == "p50"
-    assert "problems" not in schema.to_json(status, None, 1)

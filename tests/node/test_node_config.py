@@ -55,6 +55,11 @@ def test_the_least_configuration_has_the_defaults(tmp_path: Path) -> None:
     assert config.log.format == "text"
 
 
+def test_a_stored_file_with_a_default_schema_loads(tmp_path: Path) -> None:
+    least = load_config(write(tmp_path, LEAST))
+    assert load_config(write(tmp_path, LEAST + "[rpc]\ndefault_schema = 0\n")) == least
+
+
 def test_every_section_is_read(tmp_path: Path) -> None:
     config = load_config(
         write(

@@ -6,7 +6,6 @@ import pytest
 
 from compute.sdk.buying.confidential.advice import describe_check
 from compute.sdk.jobs import wait_for_job
-from p2p_aios.codec import schema
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.confidential import orders
@@ -114,9 +113,6 @@ async def test_each_end_is_counted_and_a_copy_adds_no_rows(backend, tmp_path):
         (CheckStage.DEMANDED, "output_withheld"),
         (CheckStage.ACCUSED, "output_wrong"),
     ]
-    for record in (totals, *jobs):
-        old = schema.to_json(record, version=4)
-        assert not old.keys() & {"confidential", "accepted", "disputed", "copies"}
 
 
 async def test_the_commands_say_how_a_check_stands(backend):

@@ -45,7 +45,7 @@ async def test_a_node_that_catches_up_loses_no_subscriber() -> None:
             async for finalized in follower:
                 for _ in range(5):
                     await trio.lowlevel.checkpoint()
-                heights.append(json.loads(finalized.summary_text(1))["header"]["height"])
+                heights.append(json.loads(finalized.summary_text)["header"]["height"])
                 if heights[-1] == BLOCKS:
                     break
 

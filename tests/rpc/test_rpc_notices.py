@@ -55,14 +55,14 @@ async def test_what_is_found_is_what_the_filters_pass(
         for notice in list_events(block.header, outcome)
         if wanted.passes(notice.event)
     ]
-    assert seen.events.texts(frozenset(kinds), subject, 1) == events
+    assert seen.events.texts(frozenset(kinds), subject) == events
     senders = [ALICE.address] * 6
     receipts = [
         finalized._text(notice, 1)
         for notice in list_receipts(block.header, senders, outcome)
         if subject is None or is_about(notice, subject)
     ]
-    assert seen.receipts.texts(frozenset(), subject, 1) == receipts
+    assert seen.receipts.texts(frozenset(), subject) == receipts
 
 
 def test_who_is_named_deep_inside_an_event_finds_it() -> None:
@@ -80,6 +80,6 @@ async def test_what_nobody_asks_for_is_never_written(monkeypatch: pytest.MonkeyP
     block, outcome = await block_of(20)
     seen = Finalized(block, outcome)
     for _ in range(50):
-        assert len(seen.events.texts(frozenset(), bytes(19) + b"\x03", 1)) == 1
-        assert seen.receipts.texts(frozenset(), bytes(20).replace(b"\0", b"\xee"), 1) == []
+        assert len(seen.events.texts(frozenset(), bytes(19) + b"\x03")) == 1
+        assert seen.receipts.texts(frozenset(), bytes(20).replace(b"\0", b"\xee")) == []
     assert len(written) == 1

@@ -183,10 +183,9 @@ async def test_a_batch_is_listed_once_also_for_a_worker_that_came_later(backend,
         assert await listed(worker) == [again, first]
         assert (await listed(worker, limit=1), await listed(worker, again)) == ([again], [first])
     assert await listed(VALIDATOR.address) == []
-    (batch,) = (page := await work.jobs_by_batch(WORKER.address, None, 9)).batches
+    (batch,) = (await work.jobs_by_batch(WORKER.address, None, 9)).batches
     assert (batch.totals.paid, batch.workers, batch.share.parts) == (3, 2, 2)
     assert batch.totals.batch == part_of(part_order()).batch
-    assert "batches" not in schema.to_json(page, version=4)
 
 
 async def test_a_wrong_part_earns_nothing_and_its_other_parts_are_not_missed(backend, work):
@@ -274,23 +273,19 @@ async def test_a_hand_back_has_its_reason_and_is_no_miss(backend, tmp_path):
             assert action in {entry.what for entry in entries}
     assert (totals.missed, totals.last_missed_ms, batch.workers[0].missed) == (0, None, 0)
     assert (job.refund, batch.totals.engine) == ("job_declined", COUNTING.engine)
-    new, old = (schema.to_json(job.attempts[0], version=version) for version in (5, 4))
-    assert (new["state"], new["reason"]) == ("declined", "inputs_missing")
-    assert (old["state"], new.keys() - old.keys()) == ("taken_back", {"reason"})
-    old = schema.to_json(batch.totals, version=4)
-    assert (old["task"], "engine" in old) == ("predict", False)
+    attempt = schema.to_json(job.attempts[0])
+    assert (attempt["state"], attempt["reason"]) == ("declined", "inputs_missing")
     async with serving(backend=backend) as served, Client(served.url) as client:
         (closed,) = await client.jobs(is_closed=True)
     assert [decline.worker for decline in closed.declined] == [WORKER.address]
 
 
-async def test_subscribers_hear_of_a_hand_back_in_a_form_that_they_know(backend):
+async def test_subscribers_hear_of_a_hand_back(backend):
     blocks = backend.feed.open_follower()
     id = await decline_part(backend)
     events = [(await anext(blocks)).events for _ in range(await backend.height())]
-    for version, kind in ((5, "JobDeclined"), (4, "Sealed")):
-        (text,) = (text for block in events for text in block.texts({"JobDeclined"}, id, version))
-        assert json.loads(text)["event"]["type"] == kind
+    (text,) = (text for block in events for text in block.texts({"JobDeclined"}, id))
+    assert json.loads(text)["event"]["type"] == "JobDeclined"
 
 
 async def test_a_seat_that_was_handed_back_is_shown_until_the_next_order(backend, work):

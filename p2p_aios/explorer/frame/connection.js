@@ -78,7 +78,7 @@ class Connection {
   }
 
   #open() {
-    const socket = new WebSocket(new URL("ws?schema=latest", location).href.replace("http", "ws"));
+    const socket = new WebSocket(new URL("ws", location).href.replace("http", "ws"));
     this.#socket = socket;
     socket.onopen = () => {
       this.#retryMs = RETRY_MS_MIN;

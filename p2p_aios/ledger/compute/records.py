@@ -182,7 +182,7 @@ class JobDeclines:
     declined: Declined
 
 
-@members_since(3, DELIVERED="ASSIGNED")
+@members_since(3, "DELIVERED")
 class JobStatus(IntEnum):
     QUEUED = 1
     """It waits for a free worker."""

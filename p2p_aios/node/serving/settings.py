@@ -24,7 +24,6 @@ def rpc_config_of(config: NodeConfig) -> RpcConfig:
         port,
         section.token,
         section.limits,
-        section.default_schema,
         certificate,
         key,
         section.urls,

@@ -1,9 +1,8 @@
 """The notices of one finalized block, as JSON texts for all followers.
 
-Each text is written when the first follower needs it, and then used for all others with its
-schema version. With two hundred followers, writing JSON is the main cost. Notices are indexed by
-the addresses and ids in them. So a follower that waits for one address costs the same in a full
-block as in an empty one.
+Each text is written when the first follower needs it, and then used for all others. With two
+hundred followers, writing JSON is the main cost. Notices are indexed by the addresses and ids in
+them. So a follower that waits for one address costs the same in a full block as in an empty one.
 """
 
 import json
@@ -28,13 +27,11 @@ class Finalized:
     def __init__(self, block: Block, outcome: BlockOutcome) -> None:
         self._block = block
         self._outcome = outcome
-        self._summaries: dict[int, str] = {}
-        self._rounds: dict[tuple[TaskId, Round, int], str | None] = {}
+        self._rounds: dict[tuple[TaskId, Round], str | None] = {}
 
-    def summary_text(self, version: int) -> str:
-        if version not in self._summaries:
-            self._summaries[version] = _text(summarize(self._block), version)
-        return self._summaries[version]
+    @cached_property
+    def summary_text(self) -> str:
+        return _text(summarize(self._block))
 
     @cached_property
     def events(self) -> "Notices":
@@ -47,17 +44,17 @@ class Finalized:
         block = self._block
         return Notices(list_receipts(block.header, senders_of(block), self._outcome))
 
-    async def round_texts(self, backend: Backend, task: bytes | None, version: int) -> list[str]:
+    async def round_texts(self, backend: Backend, task: bytes | None) -> list[str]:
         """Current state of the learning rounds that the block has changed, of one task or of
         all."""
         texts: list[str] = []
         for id, number in list_rounds(self._outcome):
             if task not in (None, id):
                 continue
-            key = id, number, version
+            key = id, number
             if key not in self._rounds:
                 view = await backend.read(get_round, GetRound(id, number))
-                self._rounds[key] = None if view is None else _text(view, version)
+                self._rounds[key] = None if view is None else _text(view)
             text = self._rounds[key]
             texts += [] if text is None else [text]
         return texts
@@ -68,9 +65,9 @@ class Notices:
 
     def __init__(self, notices: Sequence[EventNotice | ReceiptNotice]) -> None:
         self._notices = notices
-        self._written: dict[tuple[int, int], str] = {}
+        self._written: dict[int, str] = {}
 
-    def texts(self, kinds: frozenset[str], subject: bytes | None, version: int) -> list[str]:
+    def texts(self, kinds: frozenset[str], subject: bytes | None) -> list[str]:
         """Notices of one of these kinds (if empty: of any) that contain `subject` (if not None)."""
         if subject is not None:
             named = self._by_subject.get(subject, ())
@@ -79,7 +76,7 @@ class Notices:
             found = sorted(each for kind in kinds for each in self._by_kind.get(kind, ()))
         else:
             found = list(range(len(self._notices)))
-        return [self._text(each, version) for each in found]
+        return [self._text(each) for each in found]
 
     @cached_property
     def _by_subject(self) -> dict[bytes, list[int]]:
@@ -99,11 +96,11 @@ class Notices:
     def _kind(self, place: int) -> str:
         return kind_of(self._notices[place])
 
-    def _text(self, place: int, version: int) -> str:
-        if (place, version) not in self._written:
-            self._written[place, version] = _text(self._notices[place], version)
-        return self._written[place, version]
+    def _text(self, place: int) -> str:
+        if place not in self._written:
+            self._written[place] = _text(self._notices[place])
+        return self._written[place]
 
 
-def _text(notice: Any, version: int) -> str:
-    return json.dumps(schema.to_json(notice, version=version), separators=(",", ":"))
+def _text(notice: Any) -> str:
+    return json.dumps(schema.to_json(notice), separators=(",", ":"))

@@ -223,7 +223,7 @@ class CallDispatcher:
 
     async def _run(self, method: Method, parameters: Any) -> Any:
         try:
-            return method.write(await method.handle(self.service, parameters), self.service.schema)
+            return method.write(await method.handle(self.service, parameters))
         except AiosError:
             raise
         except Exception:

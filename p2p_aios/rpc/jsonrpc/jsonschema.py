@@ -16,7 +16,7 @@ from typing import Annotated, Any, Final, NewType, Union, get_args, get_origin
 
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
-from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, record_fields
+from p2p_aios.codec.versions import record_fields
 from p2p_aios.errors import invariant, require
 from p2p_aios.units import UINT64_MAX
 
@@ -42,9 +42,8 @@ _TEXT_FORMS: Final[dict[str, Schema]] = {
 class Schemas:
     """Makes schemas of annotations. Those with a name are collected in `named`."""
 
-    def __init__(self, prefix: str, vocabulary: Vocabulary, version: int = SCHEMA_VERSION) -> None:
-        """prefix: the place of `named` in the document. version: as for `schema.to_json`."""
-        self._version = max(version, FIRST_SCHEMA)
+    def __init__(self, prefix: str, vocabulary: Vocabulary) -> None:
+        """prefix: the place of `named` in the document."""
         self._vocabulary = vocabulary
         self.named: dict[str, Schema] = {}
         self._prefix = prefix
@@ -95,8 +94,7 @@ class Schemas:
         if isinstance(owner, NewType):
             return _TEXT_FORMS.get(name) or self.of(owner.__supertype__)
         if is_family(owner):
-            known = self._vocabulary.members(owner)
-            members = (*(kind for kind in known if self._version >= kind.SINCE), Opaque)
+            members = (*self._vocabulary.members(owner), Opaque)
             return {"oneOf": [self.record(kind, kind.__name__) for kind in members]}
         if is_dataclass(owner):
             return self.record(typing.cast(type, owner))
@@ -104,7 +102,7 @@ class Schemas:
 
     def record(self, kind: type, tag: str | None = None) -> Schema:
         """The full schema of a dataclass. With `tag`: as a member of a union, with this `type`."""
-        shown = [field for field in record_fields(kind) if field.since <= self._version]
+        shown = record_fields(kind)
         added = {field.name for field in shown if field.is_added}
         properties = {field.name: self.of(field.annotation) for field in shown}
         if tag is not None:

@@ -38,24 +38,22 @@ def make_discovery(methods: Mapping[str, Method], vocabulary: Vocabulary) -> Met
     """The method that describes `methods`. These may still change until the first call."""
 
     @cache
-    def document(version: int) -> dict[str, Any]:
-        return describe_interface(methods.values(), vocabulary, version)
+    def document() -> dict[str, Any]:
+        return describe_interface(methods.values(), vocabulary)
 
     @method("rpc.discover", NoParameters, JSON)
-    async def discover(service: Service, _: NoParameters) -> dict[str, Any]:
+    async def discover(_: Service, __: NoParameters) -> dict[str, Any]:
         """Every method, parameter and result of this node, as an OpenRPC document."""
-        return document(service.schema)
+        return document()
 
     return discover
 
 
 def describe_interface(
-    methods: Iterable[Method],
-    vocabulary: Vocabulary = RULEBOOK.vocabulary,
-    version: int = SCHEMA_VERSION,
+    methods: Iterable[Method], vocabulary: Vocabulary = RULEBOOK.vocabulary
 ) -> dict[str, Any]:
-    """The whole document, methods by name. version: the schema version of the answers."""
-    schemas = Schemas(_SCHEMAS_AT, vocabulary, version)
+    """The whole document, methods by name."""
+    schemas = Schemas(_SCHEMAS_AT, vocabulary)
     described = [_describe(method, schemas) for method in methods]
     return {
         "openrpc": VERSION,
@@ -63,7 +61,7 @@ def describe_interface(
             "title": "AIOS node",
             "version": p2p_aios.__version__,
             "description": "JSON-RPC 2.0 at POST / and, with subscriptions, over WebSocket at /ws.",
-            "x-schema-version": version,
+            "x-schema-version": SCHEMA_VERSION,
         },
         "methods": sorted(described, key=lambda method: str(method["name"])),
         "components": {"schemas": dict(sorted(schemas.named.items())), "errors": _ERRORS},

@@ -12,7 +12,7 @@ optional. So the whole interface can be described from the registry alone.
 """
 
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import MISSING, dataclass, field, fields, make_dataclass, replace
 from functools import cache
@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Protocol, cast
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, Since, record_fields
+from p2p_aios.codec.versions import Since, record_fields
 from p2p_aios.errors import AiosError, Invalid, require
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.query import Query
@@ -58,15 +58,13 @@ class Service:
     caller: Caller = field(default_factory=Caller)
     fetches: Fetches = field(default_factory=Fetches)
     """Counts what the node fetches from its peers for clients."""
-    schema: int = FIRST_SCHEMA
-    """The schema version of the answers."""
     quotas: UploadQuotas | None = None
     """None if the server has no guests."""
     jobs: JobService | None = None
 
-    def for_client(self, caller: Caller, schema: int = FIRST_SCHEMA) -> "Service":
+    def for_client(self, caller: Caller) -> "Service":
         """The same service, for the calls of one client."""
-        return replace(self, caller=caller, schema=schema)
+        return replace(self, caller=caller)
 
     def require_jobs(self) -> JobService:
         """Raises Invalid: `operator_only`, `jobs_off`, `unauthorized`."""
@@ -94,19 +92,6 @@ class Service:
         if self.caller.guest is None:
             return nullcontext()
         return require(self.quotas, "guests have quotas").reserve(self.caller.guest, size)
-
-
-def read_schema(query: Mapping[str, str], default: int) -> int:
-    """The schema version for a client whose URL has this query: `?schema=2`, or `?schema=latest`.
-
-    Clients of AIOS 0.1 name none, and get `default`. Raises Invalid(`request_malformed`).
-    """
-    named = query.get("schema", str(default))
-    if named == "latest":
-        return SCHEMA_VERSION
-    if not re.fullmatch("0|[1-9][0-9]{0,8}", named):
-        raise Invalid("request_malformed", "schema must be a whole number, or latest")
-    return min(int(named), SCHEMA_VERSION)
 
 
 Handler = Callable[[Service, Any], Awaitable[Any]]
@@ -137,9 +122,9 @@ class Method:
     uses_wallet: bool = False
     """Whether it always needs the operator's token, also on loopback."""
 
-    def write(self, result: Any, version: int | None = None) -> Any:
-        """Convert the result of a handler to JSON, in the shape of a schema version."""
-        return result if self.result is JSON else schema.to_json(result, self.result, version)
+    def write(self, result: Any) -> Any:
+        """Convert the result of a handler to JSON."""
+        return result if self.result is JSON else schema.to_json(result, self.result)
 
 
 def method[P](

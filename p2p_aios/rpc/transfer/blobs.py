@@ -29,7 +29,7 @@ from p2p_aios.rpc.http.access import AccessControl, caller_of, is_cross_site
 from p2p_aios.rpc.http.bodies import JSON_TYPE, refuse
 from p2p_aios.rpc.http.caller import Caller, unauthorized
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
-from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
+from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods.blob import find_blob, outdone
 from p2p_aios.rpc.methods.transit import open_transit, sender_of
 from p2p_aios.rpc.transfer.drafts import open_draft
@@ -90,7 +90,6 @@ class BlobRoutes:
                 raise unauthorized("PUT /transit" if is_transit else "PUT /blob")
             named = request.path_params.get("cid")
             expected = None if named is None else parse_cid(named)
-            version = read_schema(request.query_params, self._service.schema)
             self._access.charge(caller, 1)
             view: BlobView | None = None
             await self._queue_up(caller)
@@ -100,7 +99,7 @@ class BlobRoutes:
                 raise outdone()
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
-        return Response(write_json(schema.to_json(view, version=version)), media_type=JSON_TYPE)
+        return Response(write_json(schema.to_json(view)), media_type=JSON_TYPE)
 
     async def _store(self, request: Request, expected: Cid | None, is_transit: bool) -> BlobView:
         service = self._service.for_client(caller_of(request))

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.learning.agreement import agree, is_wrong
@@ -19,7 +18,7 @@ from p2p_aios.ledger.learning.models import (
     list_models,
 )
 from p2p_aios.ledger.learning.pricing import round_price
-from p2p_aios.ledger.learning.queries import GetRound, GetTask, TaskView, get_round, get_task
+from p2p_aios.ledger.learning.queries import GetRound, GetTask, get_round, get_task
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.compute import JobKind, RegisterWorker
@@ -311,16 +310,6 @@ def test_the_ledger_prices_and_compares_a_recipe_by_its_terms():
     assert not agree(RECIPE, far, settled)
     assert not agree(RECIPE, replace(settled, metrics=()), settled)
     assert not is_wrong(exact, RoundResult(cid("base"), UNFIT, (), 0), settled)
-
-
-def test_a_client_of_the_release_sees_a_recipe_as_a_module():
-    world = new_world()
-    task = view(world, start(world, model=RECIPE))
-    kinds = [
-        schema.to_json(task, TaskView, version)["specification"]["model"] for version in (1, 2)
-    ]
-    assert [model["kind"] for model in kinds] == ["torch", "recipe"]
-    assert "recipe" not in kinds[0]
 
 
 def test_a_task_of_version_1_keeps_its_rules_and_nothing_new_is_valid_before():

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.tagged import Opaque
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.records import active_version
@@ -329,17 +328,10 @@ def test_version_1_refuses_each_addition_and_its_open_studies_go_on_under_versio
     world.submit(rounds=QUORUM, steps_max=studies.ROUND_STEPS_MAX)
 
 
-def test_an_older_client_gets_only_values_within_its_limits() -> None:
+def test_values_of_rounds_are_encoded_with_their_later_tag() -> None:
     world = Rounds(steps_max=1000)
-    world.last_id(A, replace(OFFER, kinds=MANY_KINDS))
     view = world.read(queries.get_study, world.id)
     view = replace(view, record=replace(view.record, step=300))
-    for version, steps, kinds in ((5, [256, 256, 256], 32), (6, [300, 1000, 1000], 128)):
-        told = schema.to_json(view, version=version)
-        record, spec = told["record"], told["agreement"]["spec"]
-        assert [record["step"], record["steps_max"], spec["steps_max"]] == steps
-        offer = schema.to_json(world.read(queries.get_site, A.address), version=version)["offer"]
-        assert len(offer["kinds"]) == kinds
     for family, value in (
         (Event, studies.StudyStepOpened(world.id, (), 257)),
         (Action, answer(world.id, 257, A)),
@@ -347,8 +339,7 @@ def test_an_older_client_gets_only_values_within_its_limits() -> None:
         (Action, request(rounds=ALL_SITES)),
         (Action, replace(OFFER, kinds=MANY_KINDS)),
     ):
-        told = schema.to_json(value, family, version=5)
-        assert (told["type"], told["tag"]) == (Opaque.__name__, value.LATER_TAG)
+        assert schema.converter(family).to_plain(value)[0] == value.LATER_TAG
     assert studies.AnswerStep.LATER_TAG in RULEBOOK.urgent_tags
 
 
