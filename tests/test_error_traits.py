@@ -146,12 +146,11 @@ def test_traits_survive_every_way(kind: type[AiosError]) -> None:
 @pytest.mark.parametrize(
     ("told", "traits"),
     [
-        ({}, {Trait.ELSEWHERE}),
         ({"traits": []}, set()),
         ({"traits": ["again", "of_the_future"]}, {Trait.AGAIN}),
     ],
 )
-def test_an_older_or_newer_node_is_understood(told: dict[str, object], traits: set[Trait]) -> None:
+def test_unknown_traits_are_left_out(told: dict[str, object], traits: set[Trait]) -> None:
     data = {"code": "busy", "kind": "unavailable", **told}
     assert fault_of({"message": "no", "data": data}).traits == traits
 

@@ -177,11 +177,9 @@ class Discovery:
     async def _greet(self, peer: bytes, neighbour: _Neighbour) -> None:
         """Ask a peer for addresses, and remember where it was found."""
         is_known = self._host.is_known(peer)
-        # A node of an earlier release would count a protocol that it does not know against us.
-        if self.is_on and self._host.speaks(peer, self._protocol):
-            if neighbour.is_outbound or is_known:
-                await self._ask(peer, neighbour)
-        elif self.is_on or is_known:
+        if self.is_on and (neighbour.is_outbound or is_known):
+            await self._ask(peer, neighbour)
+        elif is_known:
             self._remember(peer, neighbour)
         neighbour.ask_at_s = trio.current_time() + neighbour.pause_s
         neighbour.pause_s = min(2 * neighbour.pause_s, ASK_S_MAX)

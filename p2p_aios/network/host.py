@@ -203,7 +203,7 @@ class Host:
         return bool(self.lib.get_peerstore().supports_protocols(ID(peer), [protocol]))
 
     def chain_of(self, peer: bytes) -> str | None:
-        """The `chain_tag` of a connected peer. Nodes of all releases name it in their protocols.
+        """The `chain_tag` of a connected peer, which names it in its protocols.
 
         Empty for another program, such as one of IPFS. None if the peer has not told us yet.
         """

@@ -14,7 +14,6 @@ from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.durations import format_duration
-from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
@@ -252,9 +251,7 @@ def is_founding(file: Path) -> bool:
 
 def encode_document(document: FounderEntry | Founding | Genesis) -> bytes:
     """The content of a file that `read_document` reads."""
-    # Without newer fields where it can, so that older programs still read it.
-    plain = schema.to_json(document, version=max(2, version_of(document)))
-    return json.dumps(plain, indent=1).encode() + b"\n"
+    return json.dumps(schema.to_json(document), indent=1).encode() + b"\n"
 
 
 def peer_address(claim: FounderClaim) -> str:
@@ -281,7 +278,7 @@ def preset_of(charter: Charter) -> str | None:
 
 def _validator(claim: FounderClaim) -> GenesisValidator:
     peer = identity.PEER_PREFIX + claim.peer_key
-    # Older clients cannot hash a genesis with names, and must still reach other networks.
+    # Only private networks have names here. Stored entries must always give the same genesis.
     name = claim.name if terms_of(claim.charter, MembershipParameters).is_private else ""
     return GenesisValidator(
         address_of(claim.owner_key), claim.validator_key, peer, claim.beacon_anchor, name

@@ -149,14 +149,6 @@ class Credentials:
         answer = await self._exchange(request)
         try:
             return schema.from_json(kind, answer)
-        except Invalid:
-            raise unsupported(self._url) from None
-
-
-def unsupported(url: str) -> Unavailable:
-    return Unavailable(
-        "sign_in_unsupported",
-        f"{url} needs a token, and is too old to let you sign in with a key; ask its operator to "
-        "upgrade it or for its token (AIOS_TOKEN), or use another node",
-        Trait.ELSEWHERE,
-    )
+        except Invalid as fault:
+            why = f"{self._url} sent an invalid answer to signing in: {fault.message}"
+            raise Unavailable("answer_malformed", why, Trait.ELSEWHERE) from None

@@ -7,13 +7,13 @@ which show damage, but no forgery.
 
 | field | content |
 |---|---|
-| `format` | 1, or 2 for a worker |
+| `format` | 2. Stored files may have 1, which lacks `worker` |
 | `network` | the name of the network |
 | `checkpoint` | chain id and committee, as `aios node checkpoint` writes them |
 | `nodes` | 1 to 16, with `url`, and perhaps `certificate` in PEM and the multiaddress `peer` |
 | `name`, `roles` | what the guest becomes. The chain's record of them counts, and has the expiry |
 | `secret` | the secret key of the *ticket*, in hex. It signs the guest's address once |
-| `worker` | only in format 2: `membership`, or `coins` for a testnet |
+| `worker` | for a worker `membership`, or `coins` on a testnet; else null |
 """
 
 import base64
@@ -41,9 +41,8 @@ from p2p_aios.system.refusal import reason
 from p2p_aios.types.founding import NETWORK_BYTES_MAX, NodePlace, PemCertificates
 from p2p_aios.types.membership import MemberName, MemberRoles
 
-FORMAT: Final = 1
-WORKER_FORMAT: Final = 2
-"""It adds the field `worker`. Other invitations keep FORMAT, which earlier releases read."""
+FORMAT: Final = 2
+FORMATS_READ: Final = (1, FORMAT)
 WORKER_ROLE: Final = "worker"
 """Only invitations and profiles know it. The chain records a worker that is a member as a site."""
 FILE_BYTES_MAX: Final = 1 << 20
@@ -110,11 +109,7 @@ def read_public_pem(file: Path | None) -> str:
 
 
 def encode_invitation(invitation: Invitation) -> bytes:
-    document = {"format": WORKER_FORMAT, **schema.to_json(invitation)}
-    if invitation.worker is None:
-        document["format"] = FORMAT
-        document.pop("worker", None)
-    content = json.dumps(document).encode()
+    content = json.dumps({"format": FORMAT, **schema.to_json(invitation)}).encode()
     body = base64.encodebytes(sha256(content)[:CHECKSUM_BYTES] + content).decode()
     return (
         f"This invites {invitation.name} to the AIOS network {invitation.network}.\n"
@@ -156,7 +151,7 @@ def _decode(data: bytes) -> Invitation:
     if sha256(content)[:CHECKSUM_BYTES] != checksum:
         raise ValueError("the checksum differs")
     document = parse_json(content.decode())
-    if document.pop("format") not in (FORMAT, WORKER_FORMAT):
+    if document.pop("format") not in FORMATS_READ:
         raise FileMalformed("it is from a newer version of AIOS; upgrade yours")
     invitation = schema.from_json(Invitation, document)
     for node in invitation.nodes:

@@ -19,7 +19,7 @@ from p2p_aios.codec.url import bearer_header, check_token
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.authorities import read_authorities, tls_fault
-from p2p_aios.sdk.credentials import ClientAccess, Credentials, unsupported
+from p2p_aios.sdk.credentials import ClientAccess, Credentials
 from p2p_aios.sdk.outbound import open_pool
 from p2p_aios.sdk.pieces import gather_pieces, join_pieces, require_size, split_buffer, split_file
 from p2p_aios.system.proxies import find_proxy
@@ -221,7 +221,6 @@ class Transport:
         return self._is_ready
 
     async def _probe(self) -> None:
-        """An older node has no such route. It counts as ready."""
         status = await self._knock("/ready")
         self._is_ready, self._probed_s = status not in (401, 503), trio.current_time()
 
@@ -285,8 +284,6 @@ class Transport:
         verb, body = ("GET", None) if request is None else ("POST", json.dumps(request).encode())
         headers = {"content-type": "application/json"}
         (status, _), answer = await self._send(verb, "/sign-in", body, headers, SIGN_IN_BYTES_MAX)
-        if status in (404, 405):
-            raise unsupported(self._url)
         return _parse(answer) if status == 200 else _result(_parse(answer))
 
     async def _request(
@@ -391,7 +388,7 @@ class Transport:
 
 
 def _demands_token(body: bytes) -> bool:
-    """Whether a call was refused for lack of a token. Nodes of all releases say it in this way."""
+    """Whether a call was refused for lack of a token."""
     if b'"unauthorized"' not in body:
         return False
     parsed = _parse(body)
@@ -411,14 +408,12 @@ def not_ready(url: str) -> Unavailable:
 def fault_of(error: Any) -> AiosError:
     """The exception of the node, from the `error` member of a response.
 
-    Traits that this client does not know are left out. An older node sends no traits. Then its
-    Unavailable gets the trait ELSEWHERE, because another node may have the answer.
+    Traits that this client does not know are left out.
     """
     try:
         data = dict(error["data"])
         kind = {"invalid": Invalid, "unavailable": Unavailable}[data.pop("kind")]
-        told = data.pop("traits", ["elsewhere"] if kind is Unavailable else [])
-        traits = [TRAITS[name] for name in told if name in TRAITS]
+        traits = [TRAITS[name] for name in data.pop("traits") if name in TRAITS]
         return kind(str(data.pop("code")), str(error["message"]), *traits, **data)
     except KeyError, TypeError, ValueError:
         return _malformed(f"error {str(error)[:200]}")

@@ -6,7 +6,7 @@ go on at a later height. The first block after the gap may lack its outcome. Whi
 key `filling`, there is a part of a state and no block.
 
 Both formats may have the tables `handovers` (by epoch) and `lasting` (by transaction id), and their
-newest blocks in a file beside the database (`tail`). Release 0.1.0 ignores these.
+newest blocks in a file beside the database (`tail`).
 """
 
 from collections.abc import Mapping, Sequence

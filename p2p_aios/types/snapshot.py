@@ -2,7 +2,7 @@
 
     checkpoint -> handovers -> committee -> certificate -> header -> roots -> ranges of records
 
-They have a protocol of their own, which nodes of earlier releases do not speak.
+They have a protocol of their own.
 """
 
 from typing import Annotated, Final

@@ -99,7 +99,7 @@ async def _owes_bases(client: "Client", validator: Address | None, folder: Path)
 
 
 async def _owes_engines(client: "Client", validator: Address | None) -> bool:
-    """Until validators have listed their engines, buyers order only what older programs can run."""
+    """Whether the validator has yet to list its engines, without which nobody can order a job."""
     from p2p_aios.ledger.learning.bases import list_bases
     from p2p_aios.ledger.query import NoParameters
     from p2p_aios.sdk.adoption import active_versions, read_chapters

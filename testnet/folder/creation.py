@@ -16,7 +16,6 @@ import tomlkit
 
 from compute.contributor.offering import BATCH_OWNERS
 from p2p_aios.codec import schema
-from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
@@ -173,7 +172,7 @@ def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
     founders = tuple(validators.values())
     network = NETWORK_PREFIX + plan.id[:8]
     genesis = make_genesis(network, params, founders, balances, dormant_sat, chapters)
-    write_json(layout.genesis_file, schema.to_json(genesis, version=version_of(genesis)))
+    write_json(layout.genesis_file, schema.to_json(genesis))
     for name, key in wallets.items():
         save_keystore(layout.wallet(name), key, None)
     for folder, key in workers.items():

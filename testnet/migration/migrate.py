@@ -9,7 +9,6 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
-from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.node.identity import load_identity
@@ -156,7 +155,7 @@ def _write_archive(
 def _write_nodes(old: OldFolder, draft: Path, state: OldState, genesis: Genesis) -> Iterator[Path]:
     """Yields the files that the nodes need outside the new folder."""
     folders.copy_files(old, draft, state, chain_id(genesis))
-    write_json(draft / folders.GENESIS_FILE, schema.to_json(genesis, version=version_of(genesis)))
+    write_json(draft / folders.GENESIS_FILE, schema.to_json(genesis))
     for node in old.nodes:
         owner = _owner_of(node, genesis) if old.plan else None
         yield from folders.write_config(old, node, draft, owner)

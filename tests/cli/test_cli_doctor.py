@@ -357,8 +357,6 @@ def test_a_validator_that_cannot_judge_is_told(run: Run, tmp_path: Path) -> None
     working = replace(STATUS, work=(WorkView("seal", 0, 0, 0, 0),))
     assert states(judge_work(working)) == ["ok"]
     assert states(judge_work(working, "aios_local_gateway_restarts_total 2.0\n")) == ["warning"]
-    released = replace(STATUS, work=(WorkView("read", 0, 0, 0, 0),))
-    assert states(judge_work(released)) == ["fault"]
     joining = replace(working, gateway=GatewayState.STARTING)
     assert states(judge_work(joining)) == ["ok"]
     assert states(judge_work(replace(joining, uptime_ms=Millis(600_000)))) == ["fault", "ok"]

@@ -1,6 +1,7 @@
 """From the founding of a private network to its guests, with a chain in this process."""
 
 import base64
+import hashlib
 import json
 import shlex
 import textwrap
@@ -87,10 +88,10 @@ def test_one_organisation_begins_alone_and_keeps_its_default_profile(aios, home)
     assert node["certificate"] == Path("a/rpc.crt").read_text().strip()
 
 
-def test_a_closed_genesis_has_no_names_because_old_clients_must_hash_it(aios):
+def test_a_closed_genesis_has_no_names_so_that_stored_entries_still_give_it(aios):
     aios(FOUND.format("a").replace("--private", "--closed"))
     aios("network join a")
-    assert '"name"' not in Path("a/genesis.json").read_text()
+    assert json.loads(Path("a/genesis.json").read_text())["validators"][0]["name"] == ""
 
 
 def test_founders_see_on_what_they_disagree(aios):
@@ -127,7 +128,7 @@ def test_an_invitation_survives_mail(tmp_path, mailed):
 
 
 def test_other_damage_is_named(tmp_path, monkeypatch):
-    monkeypatch.setattr(invitation, "FORMAT", 0)
+    monkeypatch.setattr(invitation, "FORMATS_READ", (0,))
     for text, why in ((TEXT[:400], "END"), (TEXT[:400] + TEXT[404:], "damaged"), (TEXT, "newer")):
         (tmp_path / "i").write_text(text)
         with pytest.raises(Invalid, match=why):
@@ -255,14 +256,14 @@ def test_a_worker_takes_batches_and_brings_no_data(aios, monkeypatch):
     assert with_rows.cluster is None
 
 
-def test_only_the_file_of_a_worker_needs_a_new_program():
-    def content(text):
-        return json.loads(base64.b64decode(text.split("-----")[2])[8:])
-
-    assert content(TEXT)["format"] == 1
-    assert "worker" not in content(TEXT)
-    worker = replace(SAMPLE, worker=invitation.WorkerTicket.COINS)
-    assert content(encode_invitation(worker).decode())["format"] == 2
+def test_a_stored_invitation_of_format_1_is_read(tmp_path):
+    before, body, after = TEXT.partition(TEXT.split("-----")[2])
+    document = json.loads(base64.b64decode(body)[8:]) | {"format": 1}
+    del document["worker"]
+    content = json.dumps(document).encode()
+    body = base64.b64encode(hashlib.sha256(content).digest()[:8] + content).decode()
+    (tmp_path / "i").write_text(before + body + after)
+    assert read_invitation(tmp_path / "i") == SAMPLE
 
 
 @pytest.mark.usefixtures("url")

@@ -51,14 +51,14 @@ async def test_what_is_found_is_what_the_filters_pass(
     seen = Finalized(block, outcome)
     wanted = EventFilter(frozenset(kinds), subject)
     events = [
-        finalized._text(notice, 1)
+        finalized._text(notice)
         for notice in list_events(block.header, outcome)
         if wanted.passes(notice.event)
     ]
     assert seen.events.texts(frozenset(kinds), subject) == events
     senders = [ALICE.address] * 6
     receipts = [
-        finalized._text(notice, 1)
+        finalized._text(notice)
         for notice in list_receipts(block.header, senders, outcome)
         if subject is None or is_about(notice, subject)
     ]

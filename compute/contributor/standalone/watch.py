@@ -68,6 +68,7 @@ HINTS_MAX: Final = 512
 HEARD: Final = tuple(
     kind.__name__ for kind in (RoundOpened, RevealOpened, MaskStepOpened, JobAssigned)
 )
+HEARD_OF_TRAININGS: Final = tuple(kind.__name__ for kind in (PartAssigned, PartSealed, PartPassed))
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,8 +160,7 @@ class DutyWatch:
         # Events do not name examiners.
         is_examiner = self._offered.exists() and not self._is_behind_gateway
         subject = None if is_examiner else format_address(self._address)
-        # A node of 0.13.0 refuses the names of the events of trainings, so this asks for all.
-        kinds = () if subject and self._takes_trainings else HEARD
+        kinds = HEARD + HEARD_OF_TRAININGS if subject and self._takes_trainings else HEARD
         while True:
             try:
                 async with client.subscribe_events(kinds, subject) as notices:

@@ -12,7 +12,6 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, send
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.api import MEMBERSHIP_CHAPTER
 from p2p_aios.system.terminal import warn
 
 
@@ -51,11 +50,6 @@ def make_private(
     key, view = signing.unlock(), read_closed()
     if view.is_private:
         return emit_fields({"state": "private"})
-    if not any(
-        it.chapter == MEMBERSHIP_CHAPTER and it.version > 1
-        for it in ask(lambda c: c.status()).chapters
-    ):
-        raise Invalid("node_outdated", "this node cannot be private; upgrade all nodes first")
     chapters, params = ask(read_chapters), ask(lambda client: client.params())
     vote = choose_private_vote(chapters, params, one_invites, epoch)
     state, voters = count_votes(chapters, vote)
@@ -64,8 +58,8 @@ def make_private(
         warn(
             f"From epoch {vote.epoch} on, in about {minutes:,} minutes, only members (now "
             f"{len(view.members)}), their nodes and the owners of validators can read or send.",
-            "This cuts off researchers who were never admitted, nodes that no member has claimed, "
-            "and programs of AIOS 0.12.0 or older. Admit and upgrade them first.",
+            "This cuts off researchers who were never admitted, and nodes that no member has "
+            "claimed. Admit them first.",
             "It recalls nothing: whoever has copied blocks, models or rows keeps them.",
         )
         if not yes and not is_confirmed():

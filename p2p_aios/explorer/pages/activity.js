@@ -141,7 +141,7 @@ const readTrainings = () => connection.call("training.list").catch(() => []);
 
 /**
  * {open, finished, number, hasMore}, with one entry for each batch. `number` counts the open ones. A node without
- * histories, or one of AIOS 0.13, lists only the parts that its state has open: they are in `ofState`.
+ * histories lists only the parts that its state has open: they are in `ofState`.
  */
 async function readJobs() {
   const history = await connection.call("job.history", { by_batch: true, limit: NEWEST }).catch(() => null);

@@ -51,7 +51,7 @@ _MUTE: Final = (
     " upgrade, restart the node"
 )
 _JUDGED_HERE: Final = frozenset({"ray_down", "rounds_unscored"})
-"""Problems that `judge_work` finds as well, also in nodes of earlier releases."""
+"""Problems that `judge_work` finds as well, and sooner."""
 _SILENT: Final = {
     SeatState.LISTENING: (
         "warning",
@@ -233,7 +233,7 @@ def judge(
     """
     problems = {each.code: each for each in status.problems}
     yield from (finding_of(each) for code, each in problems.items() if code not in _JUDGED_HERE)
-    # A node needs some seconds to be sure of a problem, and those of earlier releases name none.
+    # A node needs some seconds to be sure of a problem.
     if "clock_wrong" not in problems and not any(each.is_fatal for each in status.problems):
         yield _judge_tip(status, place, now_s, is_growing)
         is_enough = status.seat is SeatState.VOTING and status.height > 0

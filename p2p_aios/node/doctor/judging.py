@@ -31,10 +31,7 @@ def judge_work(status: NodeStatus, metrics: str = "") -> Iterator[Finding]:
         yield Finding("node", "fault", detail, RAY_DOWN.remedy)
     if status.validator is None or not status.work:
         return
-    if not any(work.kind == "seal" for work in status.work):
-        detail = "this validator judges no learning rounds: its version needs Ray for that"
-        yield Finding("judging", "fault", detail, "upgrade the node, and start it again")
-    elif problems := list(_find_problems(metrics)):
+    if problems := list(_find_problems(metrics)):
         yield from problems
     else:
         place = "on Ray" if status.gateway is GatewayState.READY else "in a child process"

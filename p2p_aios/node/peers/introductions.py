@@ -2,8 +2,8 @@
 
 A validator must exchange votes with every member. It looks for them in its address book. It also
 asks the peers that it knows, and tells them its own address: unlike `network.discovery`, this names
-all members at once, and nodes of earlier releases take part. Nobody can take the place of a member
-with a wrong address, because each connection proves the peer id.
+all members at once. Nobody can take the place of a member with a wrong address, because each
+connection proves the peer id.
 
 Some of those who answer may lie. So `network.scopes` decides which addresses count, and for each
 member, a peer can name only one. Then the right one is among them, and is tried soon.

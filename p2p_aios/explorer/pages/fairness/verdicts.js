@@ -67,7 +67,6 @@ function describe({ fault, column, group, found, limit }) {
   return `${subject} may be as large as ${write(found)}, but at most ${allMillionths(limit)} is allowed.`;
 }
 
-/** It shows no fault: a node of an earlier release knows no standards. */
 export function ModelVerdicts({ record }) {
   const { value: newest = [], mark } = useRead("fairness.standards", { limit: STANDARDS_ASKED });
   const standards = newest.filter(({ spec }) => spec.objective === record.model.objective);

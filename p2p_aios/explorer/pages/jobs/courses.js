@@ -6,23 +6,15 @@ import { usePages } from "../../frame/paging.js";
 import { Amount, Answer, Card, Height, Id, State, Table } from "../../frame/parts.js";
 import { useNow, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
-import { html, useEffect, useState } from "../../frame/view.js";
+import { html } from "../../frame/view.js";
 import { isTraining, showCheck } from "./confidential.js";
 
 export const useCourses = (params, rows = 25) => (
   usePages("job.history", params, { cursor: "before", placeOf: ({ id }) => id, rows })
 );
 
-/** With one entry for each batch. `aios explorer` may show a node of AIOS 0.13, which can only list parts. */
-export function useWholeJobs(params) {
-  const [isOld, setOld] = useState(false);
-  const pages = useCourses(isOld ? params : { ...params, by_batch: true });
-  const isRefused = pages.found.fault?.code === "params_invalid";
-  useEffect(() => {
-    if (isRefused) setOld(true);
-  }, [isRefused]);
-  return pages;
-}
+/** With one entry for each batch. */
+export const useWholeJobs = (params) => useCourses({ ...params, by_batch: true });
 
 export function Ago({ ms }) {
   const now = useNow();

@@ -9,8 +9,7 @@ export const engineTitle = ({ name, task_version: task, format_version: format }
 
 const lines = (texts) => html`<div class="breaks">${texts.map((text) => html`<div><bdi>${text}</bdi></div>`)}</div>`;
 
-/** Older programs list none. */
-export const listEngines = (engines = []) => (engines.length > 0 ? lines(engines.map(engineTitle)) : "None listed");
+export const listEngines = (engines) => (engines.length > 0 ? lines(engines.map(engineTitle)) : "None listed");
 
 /** `named` has the names of some of the `accepted` ids. */
 export function listModels(accepted, named = []) {

@@ -47,7 +47,7 @@ function Training({ id, submitter, submitted, order, status, code, part, paid, e
         ["Dataset", order.data?.datasets.map((dataset) => html`<${Id} page="dataset" id=${dataset} />`)],
         ["Recipe", html`<${Plain} id=${recipe} />`],
         ["For a part, to each worker", html`<${Amount} units=${order.payment} />`],
-        // Older nodes and chains tell no progress.
+        // A chain with older rules tells no progress.
         ["Workers now", progress.fault && listWorkers(seats.map(({ worker }) => worker))],
       ]} /><//>
       <${Card} title="Passed parts" note=${first > 0 && `the latest ${PARTS_SHOWN}`}>
