@@ -151,4 +151,4 @@ class Credentials:
             return schema.from_json(kind, answer)
         except Invalid as fault:
             why = f"{self._url} sent an invalid answer to signing in: {fault.message}"
-            raise Unavailable("answer_malformed", why, Trait.ELSEWHERE) from None
+            raise Unavailable("answer_malformed", why, Trait.ELSEWHERE, Trait.UNDECIDED) from None

@@ -45,7 +45,7 @@ class JsonCaller:
             json.dumps(message(method, **params), default=str),
             {"content-type": "application/json"},
         )
-        answer = self.http.post("/?schema=latest", content=content, headers=headers).json()
+        answer = self.http.post("/", content=content, headers=headers).json()
         if "error" in answer:
             return answer["error"]["data"]["code"]
         validator(DESCRIBED[method]["result"]["schema"]).validate(answer["result"])

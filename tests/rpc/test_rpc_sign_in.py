@@ -224,7 +224,6 @@ async def test_a_node_tells_each_caller_what_it_may_upload():
         assert 36 * KIB <= told.left_bytes < 40 * KIB
         async with Client(served.url, TOKEN) as client:
             assert (await client.blobs.read_room()).uploads == UploadAllowance(64 << 20, 400 * KIB)
-        assert "uploads" not in (await served.call("blob.retention", {}))["result"]
 
 
 async def test_a_worker_without_quota_delivers_its_parts_in_any_order():

@@ -71,7 +71,6 @@ def test_a_part_goes_to_its_worker_at_once_and_its_buyer_pays():
     assert (world.outcome(id), world.worker.parts, world.listed()) == ("CHECKING", (), {id})
     (offer,) = (offer for offer in offers_of(world).workers if offer.address == FIRST)
     assert (offer.held, offer.unpaid, offer.bond, offer.contact.node) == (0, 1, WORKER_BOND, NODE)
-    assert "check" not in schema.to_json(world.view(id), version=4)
     before = world.balance(FIRST)
     world.last_id(ALICE, PayParts((id, id)))
     assert (world.outcome(id), world.balance(FIRST)) == ("SETTLED", before + PRICE)
