@@ -3,8 +3,8 @@
 With a passphrase, the file is an EncryptedPrivateKeyInfo (RFC 5958 §3, with PBES2 of RFC 8018:
 PBKDF2-HMAC-SHA256 and AES-256-CBC). OpenSSL can read it, too.
 
-The package `ecdsa` gives only the encoding (DER) and the names of curves. Its keys are not used,
-because they calculate with the secret in Python's integers, whose time depends on their value.
+The package `ecdsa` gives PEM, DER and the names of curves. Its secret keys are not used, because
+they calculate with the secret in Python's integers, whose time depends on their value.
 
 This module writes encrypted files itself, because `cryptography` uses only 2,048 rounds of PBKDF2.
 That is two hundred times too few for a file that protects money. `cryptography` reads the files.
@@ -13,9 +13,13 @@ The error message of a library may contain the key. Therefore no error here repe
 and no error is raised while the exception of a library is handled, so that no traceback shows it.
 """
 
+import base64
 import hashlib
+import re
 import secrets
+import textwrap
 import unicodedata
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import coincurve
@@ -24,7 +28,6 @@ from ecdsa.curves import Curve, Ed448, Ed25519, SECP256k1, UnknownCurveError
 from ecdsa.util import oid_ecDH, oid_ecMQV, oid_ecPublicKey
 
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.crypto.pem import find_labels, read_pem, write_pem
 from p2p_aios.documents import FileMalformed, decode_text
 from p2p_aios.errors import Invalid
 
@@ -91,7 +94,9 @@ def encrypt_pem(key: KeyPair, passphrase: str) -> bytes:
     encryptor = Cipher(algorithms.AES256(derived), modes.CBC(start)).encryptor()
     ciphertext = encryptor.update(plain) + encryptor.finalize()
     envelope = der.encode_sequence(_algorithm(salt, start), der.encode_octet_string(ciphertext))
-    return write_pem(bytes(envelope), ENCRYPTED).encode()
+    # RFC 7468 demands lines of 64 characters, and `der.topem` writes 76.
+    body = textwrap.fill(base64.b64encode(envelope).decode(), 64)
+    return f"-----BEGIN {ENCRYPTED}-----\n{body}\n-----END {ENCRYPTED}-----\n".encode()
 
 
 def decrypt_pem(pem: bytes, passphrase: str | None) -> KeyPair:
@@ -129,15 +134,21 @@ def _wrong_curve(found: str) -> Invalid:
 def _inside(pem: bytes, label: str) -> bytes:
     """Content of the only PEM block of the file. Raises Invalid(`keystore_malformed`)."""
     try:
-        text = decode_text(pem)
-        labels = find_labels(text)
-        if labels and (other := _OTHER_FORMATS.get(labels[0])) is not None:
-            raise FileMalformed(other)
-        if labels and not text.lstrip().startswith("-----BEGIN "):
-            raise FileMalformed(f"there is text before the key; {_REWRITE}")
-        return read_pem(text, label)
+        text = decode_text(pem).strip()
     except FileMalformed as fault:
         raise malformed(str(fault)) from None
+    labels = re.findall(r"-----BEGIN ([A-Z0-9 ]{1,40})-----", text)
+    if labels and labels[0] in _OTHER_FORMATS:
+        raise malformed(_OTHER_FORMATS[labels[0]])
+    if len(labels) > 1:
+        raise malformed(f"it contains {len(labels)} keys; keep one")
+    if not text.startswith(f"-----BEGIN {label}-----"):
+        raise malformed(f"its first line must be -----BEGIN {label}-----; {_REWRITE}")
+    if not text.endswith(f"-----END {label}-----"):
+        raise malformed(f"its last line must be -----END {label}-----: a part is missing")
+    with suppress(ValueError):
+        return bytes(der.unpem(text))
+    raise malformed(_DAMAGED)
 
 
 def _parse_plain(inside: bytes) -> KeyPair | str | None:

@@ -17,14 +17,12 @@ import ecdsa
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import Keystore, read_keystore
-from p2p_aios.crypto.pem import read_pem
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import PublicKey
 
 PUBLIC_BYTES_MAX: Final = 16 * 1024
-_LABEL: Final = "PUBLIC KEY"
 _MARK: Final = "key-file-sha256: "
 
 
@@ -95,9 +93,10 @@ def _parse(text: str) -> tuple[str | None, PublicKey]:
     if text.startswith(_MARK):
         first, _, text = text.partition("\n")
         digest = first.removeprefix(_MARK).strip()
-    inside = read_pem(text, _LABEL)
+    if text.count("-----BEGIN ") > 1:
+        raise FileMalformed("it contains several keys")
     try:
-        verifier = ecdsa.VerifyingKey.from_der(inside)
+        verifier = ecdsa.VerifyingKey.from_pem(text)
     except Exception:  # noqa: BLE001 - `ecdsa` raises many unrelated types
         raise FileMalformed("it contains no public key") from None
     if verifier.curve.name != ecdsa.SECP256k1.name:

@@ -303,12 +303,15 @@ def test_a_passphrase_is_the_same_however_the_keyboard_writes_it(
     assert pkcs8.decrypt_pem(foreign, typed) == KEY
 
 
-def test_stray_characters_are_refused(tmp_path: Path) -> None:
-    """`ecdsa` passes over them, so that a key with a slip in it would be another key."""
+def test_stray_characters_make_no_other_key() -> None:
+    """`ecdsa` passes over some of them."""
     first, *body, last = pkcs8.encode_pem(KEY).decode().splitlines()
-    for stray in ("%", "-", "\x00", "=", "é", "A", "# a note"):
-        text = "\n".join((first, body[0], stray, *body[1:], last))
-        assert refused(write(tmp_path, text.encode()), None) == "keystore_malformed"
+    whole = "".join(body)
+    strays = ("%", "-", "\x00", "=", "==", "é", "A", "AAAA", "# a note")
+    for stray, at in itertools.product(strays, range(len(whole))):
+        text = "\n".join((first, whole[:at], stray, whole[at:], last))
+        with contextlib.suppress(Invalid):
+            assert pkcs8.decode_pem(text.encode()) == KEY
 
 
 @pytest.mark.parametrize(
