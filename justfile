@@ -43,16 +43,7 @@ docs: setup
 bench name *arguments: setup
     {{ bin }}/uv run aios bench {{ name }} {{ arguments }}
 
-# Write tests/releases/surface-COMMIT.txt: what a release offers, and all later ones must keep
-lock-release commit="HEAD":
-    #!/usr/bin/env bash
-    set -euo pipefail
-    name=$(git rev-parse --short=7 --verify {{ quote(commit + "^{commit}") }})
-    lock=$({{ bin }}/python -m tests.releases.old_program "$name" tests.releases.surface.describe)
-    echo "$lock" > "tests/releases/surface-$name.txt"
-    echo "wrote tests/releases/surface-$name.txt"
-
-# Write tests/releases/data/COMMIT: what a release stores, and all later ones must open. `same` is left out
+# Write tests/releases/data/COMMIT, what a release stores, and the lock of its formats. `same` is left out
 freeze-release commit="HEAD" *same:
     #!/usr/bin/env bash
     set -euo pipefail
@@ -64,7 +55,10 @@ freeze-release commit="HEAD" *same:
         [[ " {{ same }} " != *" $maker "* ]] || continue
         {{ bin }}/python -m tests.releases.old_program "$name" "tests.releases.$maker" "$data"
     done
-    echo "wrote $data"
+    lock=$({{ bin }}/python -m tests.releases.old_program "$name" tests.releases.formats.describe)
+    git mv tests/releases/lock-*.txt "tests/releases/lock-$name.txt"
+    echo "$lock" > "tests/releases/lock-$name.txt"
+    echo "wrote $data and tests/releases/lock-$name.txt"
 
 # What CI runs, in a clean copy of the last commit: 45 minutes at most. Also `--owed`, `--all`, or subjects
 ci *arguments:

@@ -355,9 +355,9 @@ def test_a_command_is_killed_with_its_children_at_the_end():
 def test_releases_are_unpacked_from_the_history(project):
     project.commit({"NEWS": "released\n"})
     project.git("tag", "first")
-    project.change("NEWS", "tests/releases/surface-first.txt")
+    project.change("NEWS", "tests/releases/lock-first.txt")
     assert project.ci("quick", also="cat $AIOS_RELEASES/first/NEWS").stdout == "released\n"
-    project.change("tests/releases/surface-0000000.txt")
+    project.change("tests/releases/lock-0000000.txt")
     done = project.ci()
     assert done.returncode == 2
     assert "no release 0000000" in done.stderr

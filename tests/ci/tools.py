@@ -50,9 +50,9 @@ def install(tool: str, deadline: float) -> bool:
 
 
 def unpack_releases(checkout: Path) -> None:
-    """Give the tests the program of each release that has a file tests/releases/…-COMMIT.txt."""
+    """Give the tests the source of the release that tests/releases/lock-COMMIT.txt names."""
     os.environ["AIOS_RELEASES"] = str(WORK / "releases")
-    for lock in ROOT.glob("tests/releases/*-*.txt"):
+    for lock in ROOT.glob("tests/releases/lock-*.txt"):
         release = lock.stem.rpartition("-")[2]
         archive = subprocess.run(["git", "-C", checkout, "archive", release], capture_output=True)
         if archive.returncode:

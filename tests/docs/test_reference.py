@@ -8,7 +8,7 @@ from p2p_aios.rpc import topics, websocket
 from p2p_aios.rpc.jsonrpc import dispatch, faults
 from tests.docs.markup import inline, table
 from tests.docs.reference import COMMAND, REFERENCE, make_pages, marked_pages
-from tests.releases.surface.interfaces import HUB, NODE, list_routes
+from tests.docs.routes import HUB, NODE, list_routes
 from tests.sources import shown
 
 pytestmark = pytest.mark.xdist_group("sources")

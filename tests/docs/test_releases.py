@@ -4,6 +4,7 @@ changelog."""
 import re
 
 from p2p_aios import __version__
+from tests.releases import last
 from tests.sources import DOCUMENTS, PACKAGES, ROOT, python_files, shown
 
 UPGRADES = ROOT / "docs/operators/upgrades.md"
@@ -11,9 +12,10 @@ COMMITS = dict(re.findall(r"^\| (\d\S+) \| ([0-9a-f]{7}) \|", UPGRADES.read_text
 SECTIONS = ["What to do", "Added", "Changed", "Fixed", "Security"]
 
 
-def test_the_table_has_each_locked_release() -> None:
-    locked = {lock.stem.rpartition("-")[2] for lock in ROOT.glob("tests/releases/*-*.txt")}
-    assert sorted(COMMITS.values()) == sorted(locked)
+def test_the_table_has_each_frozen_release_and_begins_with_the_locked_one() -> None:
+    frozen = {folder.name for folder in ROOT.glob("tests/releases/data/*/")}
+    assert set(COMMITS.values()) == frozen
+    assert next(iter(COMMITS.values())) == last.COMMIT
 
 
 def test_only_the_table_names_their_commits() -> None:

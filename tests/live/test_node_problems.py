@@ -26,6 +26,7 @@ from p2p_aios.node.metrics import Metrics
 from p2p_aios.sdk import Client
 from tests.live.node_cluster import Member, _serve, open_cluster
 from tests.node.founders import key
+from tests.releases import last
 from tests.releases.old_program import unpack_release
 
 PEER = "16Uiu2HAm1U99Za9VHJDMTtrqctrXSk27n6KaCfXSUwVzLDV2NpTX"
@@ -163,13 +164,13 @@ async def test_a_wrong_genesis_is_named_by_status_log_metrics_and_doctor(
         assert (right.height > 0, lone.parts.network.host.penalties.bans) == (True, 0)
 
 
-async def test_a_peer_of_release_023ca4c_tells_its_chain_and_finds_no_fault(
+async def test_a_peer_of_the_last_release_tells_its_chain_and_finds_no_fault(
     loopback, nursery, tmp_path
 ):
     config = loopback.config(0, discovers=True)
     command = [sys.executable, "-c", OLD_PEER, config.chain_id.hex()]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    run = partial(trio.run_process, command, cwd=unpack_release("023ca4c", tmp_path), **pipes)
+    run = partial(trio.run_process, command, cwd=unpack_release(last.COMMIT, tmp_path), **pipes)
     old = await nursery.start(run)
     address = (await old.stdout.receive_some()).decode()
     other = loopback.config(1, address, discovers=True, chain_id=bytes(32))

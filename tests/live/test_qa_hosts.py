@@ -19,6 +19,7 @@ from testnet.lab.qa.isolation import UNSHARE, require_namespaces, trial_environm
 from testnet.lab.qa.proxy import SQUID
 from testnet.lab.qa.testbed import PATIENCE_S
 from tests.live.manual import first_missing, steps_of, text_of
+from tests.releases import last
 from tests.releases.old_program import unpack_release
 
 pytestmark = pytest.mark.slow
@@ -178,13 +179,13 @@ def test_nothing_remains_of_an_interrupted_trial(tmp_path, signum) -> None:
 
 @pytest.mark.alone  # The votes must arrive within an epoch of 20 s.
 def test_this_version_takes_over_the_chain_of_the_last_release(tmp_path) -> None:
-    source = unpack_release("4f8ecd7", tmp_path)
+    source = unpack_release(last.COMMIT, tmp_path)
     with start_qa(tmp_path, "upgrade", "--release", source, "--seconds", "2") as qa:
         try:
             (trial,) = json.loads(qa.communicate()[0])["trials"]
         finally:
             qa.kill()
     assert {name: how for name, how in trial["checks"].items() if how} == {}
-    assert trial["figures"]["version_before"] == "0.14.0"
+    assert trial["figures"]["version_before"] == "0.15.0"
     assert qa.returncode == 0
     assert remains(tmp_path) == []

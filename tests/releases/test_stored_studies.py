@@ -9,13 +9,13 @@ import pytest
 
 from compute.sdk.agents import parse_receipt
 from compute.studies.folder import read_study
+from compute.studies.registry import KINDS
 from compute.verify.study import verify_study
 from p2p_aios import study
 from p2p_aios.cli.main import main
 from tests.releases.packing import missing
 from tests.releases.studied.answers import serving
 from tests.releases.studied.results import RELEASES, unpacked
-from tests.releases.surface.lock import parse_lock
 from tests.releases.test_stored_receipts import lasting
 from tests.releases.trained.hub import call
 from tests.releases.trained.user import aios
@@ -50,11 +50,9 @@ def said(release, tmp_path_factory):
         yield said
 
 
-def test_there_is_a_folder_of_each_kind_in_its_newest_version(release, said):
-    lock = parse_lock(Path(__file__).with_name(f"surface-{release}.txt").read_text())
-    newest = dict(map(str.split, lock.sections["stored algorithms of studies"]))
-    kinds = (read_study(Path("models", name)).agreement.spec.kind for name in STUDIES)
-    assert {kind.name: str(kind.version) for kind in kinds} == newest
+def test_there_is_a_folder_of_each_kind(release, said):
+    kinds = {read_study(Path("models", name)).agreement.spec.kind.name for name in STUDIES}
+    assert kinds == {kind.name for kind in KINDS}
     assert said["commands"].keys() == set(FOLDERS[release])
 
 

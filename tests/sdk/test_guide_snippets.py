@@ -21,6 +21,7 @@ from p2p_aios.units import Amount, Hash
 from tests.live.manual import text_of
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, Founders
+from tests.releases import last
 from tests.releases.old_program import unpack_release
 from tests.rpc.serving import serving
 
@@ -71,13 +72,14 @@ async def running(chain: Chain) -> AsyncIterator[list[str]]:
         nursery.cancel_scope.cancel()
 
 
-@pytest.fixture(scope="module", params=["today", "a59466b"])
+@pytest.fixture(scope="module", params=["today", last.COMMIT])
 def snippets(request, tmp_path_factory) -> list[str]:
-    """Programs that were written from the guide of the first release keep working, too."""
+    """Programs that were written from the guide of the last release keep working, too."""
     guide = GUIDE
     if request.param != "today":
         release = unpack_release(request.param, tmp_path_factory.mktemp("old"))
-        guide = (release / "docs/guide.md").read_text()
+        page = (release / "docs/developers/sdk.md").read_text()
+        guide = page.partition("\n## The chain\n")[2].partition("\n## ")[0]
     blocks = re.findall(r"^```python\n(.*?)^```$", guide, re.M | re.S)
     return [code for code in blocks if "Client" in code]
 

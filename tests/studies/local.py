@@ -21,6 +21,7 @@ from compute.studies.rounds.training import RoundsOutcome
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.settings import read_settings, write_settings
+from tests.releases.last import LOCK
 
 OPEN = DisclosureRules(allows_two_sites=True, allows_site_figures=True)
 VECTORS = Path(__file__).parents[1] / "vectors" / "studies"
@@ -152,8 +153,7 @@ def resume_stored(course, state, best):
 
 
 def is_released(kind):
-    locks = Path(__file__).parents[1].glob("releases/surface-*.txt")
-    return any(f"\n    {kind.name} {kind.version}: " in lock.read_text() for lock in locks)
+    return f"\n    {kind.name} {kind.version}: " in LOCK.read_text()
 
 
 def outcome_of(course):

@@ -10,8 +10,8 @@ from pathlib import Path
 import trio
 
 from p2p_aios.system.children import python_command
+from tests.releases.formats.source import ROOT
 from tests.releases.old_program import Program
-from tests.releases.surface.source import ROOT
 
 HERE, HOME = Path(), Path("home")
 ON_LOOPBACK = "--listen /ip4/127.0.0.1/tcp/0 --rpc-listen 127.0.0.1:0"

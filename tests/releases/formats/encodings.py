@@ -13,10 +13,11 @@ from typing import Annotated, NewType, Union, get_args, get_origin, get_type_hin
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import is_family
+from p2p_aios.codec.versions import Since, Widened, added_members
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.gossip import Topic
-from tests.releases.surface import source, versions
-from tests.releases.surface.lock import Entry, Section, listing
+from tests.releases.formats import source
+from tests.releases.formats.lock import Entry, Section, listing
 
 CODERS = (
     *("schema.decode", "schema.decode_as", "schema.encode_as", "schema.from_json"),
@@ -31,10 +32,11 @@ WRITTEN = {"ApiKey"}
 """What only users write. It is locked as settings, which may come to accept more."""
 INDIRECT = {
     *("Opaque", "Roots", "RowResult", "Sealed", "StoredTip"),
+    *("ModuleRecipe", "PlannedNetwork"),
     *("KnownParties", "StandingRules", "WorkRequests"),  # the requests of a site
     *("HostReply", "KeptAnswer", "KeptStudyKey", "StudyStart", "WitnessNote"),  # its studies
 }
-"""Encoded types that no call of the codec names. `Sealed` is the `Opaque` of release 0.1.0."""
+"""Encoded types that no call of the codec names."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")
 _ALIAS = type(Annotated[int, None])
 
@@ -70,7 +72,7 @@ class Shapes:
             if isinstance(mark, Variants):
                 name = _name_union(mark)
                 self.sections[f"union {name}"] = {
-                    str(tag): Entry(self.name(variant), since=versions.of_variant(mark, tag))
+                    str(tag): Entry(self.name(variant), since=mark.since.get(tag, 1))
                     for tag, variant in sorted(mark.by_tag.items())
                 }
                 return name
@@ -79,7 +81,7 @@ class Shapes:
 
     def _bounds(self, mark) -> str:
         """Values that were added to a range are locked like the members of an enumeration."""
-        added = versions.of_values(mark)
+        added = getattr(mark, "since", ())
         first = f"({mark.least}..{mark.most - len(added)})"
         for value, since in added:
             self.sections.setdefault(f"enum int{first}", {})[str(value)] = Entry(
@@ -98,7 +100,7 @@ class Shapes:
 
     def _enum(self, kind) -> Section:
         return {
-            str(member.value): Entry(member.name.lower(), since=versions.of_member(member))
+            str(member.value): Entry(member.name.lower(), since=added_members(kind).get(member, 1))
             for member in kind
         }
 
@@ -106,11 +108,11 @@ class Shapes:
         hints = get_type_hints(kind, include_extras=True)
         section = {}
         for place, field in enumerate(fields(kind)):
-            since = versions.of_field(hints[field.name])
+            since = since_of(hints[field.name])
             # Older bytes lack such a field, so its default is a part of their meaning.
             default = f" = {field.default!r}" if since > 1 else ""
             name = self.name(hints[field.name])
-            if widened := versions.of_limit(hints[field.name]):
+            if widened := _find_mark(hints[field.name], Widened):
                 name, _, most = name.removesuffix(")").rpartition("..")
                 name += f"..{widened.former_most})"
                 section[f"{place} up to {most}"] = Entry("widened", since=widened.version)
@@ -132,6 +134,16 @@ def describe_encodings(shapes: Shapes, locked: Iterable[str]) -> dict[str, Secti
     for kind in _encodable("p2p_aios.types."):
         shapes.name(kind)
     return {"network protocols and topics": listing(_protocols())}
+
+
+def since_of(annotation) -> int:
+    """The schema version that brought a field."""
+    mark = _find_mark(annotation, Since)
+    return mark.version if mark else 1
+
+
+def _find_mark(annotation, kind: type):
+    return next((mark for mark in get_args(annotation) if isinstance(mark, kind)), None)
 
 
 def _encodable(package: str) -> Iterator[type]:

@@ -11,17 +11,13 @@ from pathlib import Path
 
 import cbor2
 
+from compute.planning.taskfile import read_task
+from compute.planning.tasktext import example_task
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from tests.releases.surface import source, versions
-from tests.releases.surface.lock import Entry, Section, listing
-
-try:
-    from compute.planning.taskfile import read_task
-    from compute.planning.tasktext import example_task
-except ModuleNotFoundError:  # this also describes release 0.1.0, with its own code
-    from compute.cli.learn.taskfile import example_task, read_task
+from tests.releases.formats import source
+from tests.releases.formats.lock import Entry, Section, listing
 
 _FEATURES = {
     "version": 1,
@@ -120,7 +116,7 @@ UNTRIED = {"base_folder", "function", "lora_layers", "lora_rank", "start_from"}
 
 
 def describe_task_files() -> dict[str, Section]:
-    tasks = TASK_FILES | (SECOND_TASK_FILES if versions.SCHEMA > 1 else {})
+    tasks = TASK_FILES | SECOND_TASK_FILES
     named = source.constants(str, within=read_task.__module__.rpartition(".")[0])
     named += source.constants(str, within="compute.families")
     return {

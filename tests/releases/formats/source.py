@@ -71,12 +71,6 @@ def definitions(module: str) -> dict[str, ast.stmt]:
     return named
 
 
-def find_class(name: str) -> ast.ClassDef | None:
-    """As `find_type`, but it imports nothing."""
-    node = definitions(_homes()[name])[name] if name in _homes() else None
-    return node if isinstance(node, ast.ClassDef) else None
-
-
 def find_type(name: str):
     """The class or type alias with this name, wherever it is now. None if there is none.
 

@@ -16,9 +16,11 @@ from typing import get_type_hints
 from p2p_aios.codec.tagged import family_of
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.types import workload
-from tests.releases.surface import source, versions
-from tests.releases.surface.encodings import Shapes
-from tests.releases.surface.lock import ORDER, Entry, Section, listing
+from p2p_aios.vm.interface import HOST_FUNCTIONS, HOST_MODULE
+from p2p_aios.vm.opcodes import I32, I64, INSTRUCTIONS
+from tests.releases.formats import source
+from tests.releases.formats.encodings import Shapes, since_of
+from tests.releases.formats.lock import ORDER, Entry, Section, listing
 
 TRAITS = (
     *("first_records", "upgrade", "begin_block", "end_block", "end_epoch", "follow_block"),
@@ -32,8 +34,8 @@ LOCAL = re.compile(
     r"|.*(_VERSION|:LIFETIME_BLOCKS|:UNWRITTEN_BYTES)$"
 )
 """Except these, as `module:NAME`: caches, limits of one node or client, and newest versions."""
-RENAMED = {"DEFAULT_WORK": "USUAL_WORK", "FIRST_KINDS_MAX": "OFFERED_KINDS_MAX"}
-"""For a number with a new name: the one that it has in the locks."""
+RENAMED: dict[str, str] = {}
+"""For a number with a new name: the one that it has in the lock."""
 SEPARATORS = {"signatures and seals": ("signing_digest",), "draws": ("draw_seed", "draw_target")}
 """The functions that take the purpose of a hash as text."""
 DERIVING = (
@@ -48,7 +50,7 @@ def describe_rules(shapes: Shapes) -> dict[str, Section]:
     return {
         **describe_chapters(RULEBOOK.chapters, shapes),
         **_describe_domains(),
-        **(_describe_machine() if "p2p_aios.vm" in source.modules() else {}),
+        **_describe_machine(),
         "rules with numbers": listing(_numbers()),
         "stored prices of work": {
             name: Entry(str(price)) for name, price in prices.items() if type(price) is int
@@ -68,7 +70,7 @@ def describe_chapters(chapters, shapes: Shapes) -> dict[str, Section]:
         members = (*(rule.action for rule in chapter.rules), *chapter.events)
         for member in sorted(members, key=lambda kind: (family_of(kind).__name__, kind.TAG)):
             family = family_of(member).__name__
-            entry = Entry(shapes.name(member), since=versions.of_tagged(member))
+            entry = Entry(shapes.name(member), since=member.SINCE)
             section[f"{family.lower()} {member.TAG}"] = entry
             sections.setdefault(f"family {family}", {})[str(member.TAG)] = entry
             if later_tag := getattr(member, "LATER_TAG", None):
@@ -78,13 +80,13 @@ def describe_chapters(chapters, shapes: Shapes) -> dict[str, Section]:
 
 
 def _terms(chapter, chapters) -> Iterator[tuple[str, Entry]]:
-    schema = versions.of_chapter(chapter)
+    schema = chapter.schema
     yield "schema", Entry(str(schema))
     for field in fields(chapter):
         if field.name in TRAITS and getattr(chapter, field.name) != field.default:
             yield f"with {field.name}", Entry()
-    guarded = Counter(guard.action.__name__ for guard in getattr(chapter, "guards", ()))
-    if getattr(chapter, "admits", None):
+    guarded = Counter(guard.action.__name__ for guard in chapter.guards)
+    if chapter.admits:
         # Rules of a later schema ask for members themselves, and change no earlier block.
         rules = [rule for other in chapters if other.schema <= schema for rule in other.rules]
         guarded.update({rule.action.__name__ for rule in rules if rule.members})
@@ -93,7 +95,7 @@ def _terms(chapter, chapters) -> Iterator[tuple[str, Entry]]:
     if chapter.parameters:
         hints = get_type_hints(chapter.parameters, include_extras=True)
         for field in fields(chapter.parameters):
-            if field.default is not MISSING and versions.of_field(hints[field.name]) <= schema:
+            if field.default is not MISSING and since_of(hints[field.name]) <= schema:
                 yield f"default of {field.name}", Entry(repr(field.default))
 
 
@@ -140,9 +142,6 @@ def _numbers() -> Iterator[str]:
 
 
 def _describe_machine() -> dict[str, Section]:
-    from p2p_aios.vm.interface import HOST_FUNCTIONS, HOST_MODULE
-    from p2p_aios.vm.opcodes import I32, I64, INSTRUCTIONS
-
     def widths(kinds: bytes) -> str:
         return " ".join({I32: "i32", I64: "i64"}[kind] for kind in kinds)
 

@@ -1,12 +1,11 @@
-"""The lock of a public surface: its text, and what it means that a surface has only grown.
+"""The lock of all stored formats: its text, and what it means that the formats have only grown.
 
-A surface has sections, and a section has entries. In the file, entries are indented:
+The lock has sections, and a section has entries. In the file, entries are indented:
 
     record Transfer
         0: recipient Address
-    command aios tx send
-        argument 0: value, required
-        --fee: value
+    settings of a node
+        data: str, required
 """
 
 import re
@@ -19,14 +18,13 @@ ORDER = "runs after "
 """Begins the entries that give a chapter its place. A new chapter may come before old ones."""
 _ENTRY = re.compile(r"(.+?)(?:: (.*?))??(, required)?(?:, since (\d+))?")
 _BOUNDS = re.compile(r"(-?\d+)\.\.(-?\d+)")
-_POSITION = re.compile(r"position \d+")
 
 
 @dataclass(frozen=True)
 class Entry:
     form: str = ""
     is_required: bool = False
-    """Whether a caller must give it."""
+    """Whether a file must have it."""
     since: int | None = None
     """The schema version that brought it, if it is part of an encoding."""
 
@@ -34,7 +32,7 @@ class Entry:
 Section = dict[str, Entry]
 
 
-class Surface(NamedTuple):
+class Formats(NamedTuple):
     schema: int
     sections: dict[str, Section]
     """By heading. The first word of a heading is a key of REMEDIES."""
@@ -49,17 +47,9 @@ REMEDIES = {
     "chapter": "Old blocks are executed with it, so keep this version and add a new one.",
     "rules": "Old blocks and keys depend on it, so add a new one. List a new name in RENAMED.",
     "machine": "Old blocks run contracts with it. A change needs a new version of `contracts`.",
-    "network": "Older nodes use it, so keep it. Add a new one beside it.",
-    "rpc": "Keep it. Add a parameter with a default at the end, or add a new method.",
-    "http": "Clients use it, so keep it. Add a new one beside it.",
-    "command": "Keep the old spelling as an alias, which may be hidden. Give new ones a default.",
-    "settings": "Files and scripts of users have it, so go on reading it. Give new keys a default.",
-    "errors": "Programs look for this code, so keep it. If its cause is gone, list it in RETIRED.",
-    "metrics": "Dashboards show it, so keep the name.",
-    "python": "Leave an alias at the old place. Add parameters at the end, with a default.",
+    "network": "Validators upgrade one by one, so keep it. Add a new one beside it.",
+    "settings": "Files of users have it, so go on reading it. Give new keys a default.",
 }
-INPUTS = ("rpc", "command", "settings", "python")
-"""Kinds of sections whose entries are given by callers. They may come to accept more."""
 CLOSED = ("chapter", "machine")
 """Kinds of sections that cannot grow: nodes with and without the addition would disagree."""
 DOCUMENTS = ("record FeaturesDocument", "record ModelManifest", "record TrainingRecipe")
@@ -76,14 +66,14 @@ def listing(names: Iterable[str]) -> Section:
     return dict.fromkeys(names, Entry())
 
 
-def format_lock(surface: Surface) -> str:
-    lines = [f"schema {surface.schema}"]
-    for heading, section in sorted(surface.sections.items()):
+def format_lock(formats: Formats) -> str:
+    lines = [f"schema {formats.schema}"]
+    for heading, section in sorted(formats.sections.items()):
         lines += [heading, *(INDENT + _format_entry(*entry) for entry in section.items())]
     return "\n".join(lines) + "\n"
 
 
-def parse_lock(text: str) -> Surface:
+def parse_lock(text: str) -> Formats:
     first, *lines = (line for line in text.splitlines() if not line.startswith("#"))
     sections: dict[str, Section] = {}
     for line in lines:
@@ -92,10 +82,10 @@ def parse_lock(text: str) -> Surface:
             continue
         name, form, required, since = _ENTRY.fullmatch(line.strip()).groups()
         section[name] = Entry(form or "", bool(required), int(since) if since else None)
-    return Surface(int(first.removeprefix("schema ")), sections)
+    return Formats(int(first.removeprefix("schema ")), sections)
 
 
-def find_breaches(lock: Surface, today: Surface) -> Iterator[Breach]:
+def find_breaches(lock: Formats, today: Formats) -> Iterator[Breach]:
     """Everything in which `today` is not just more than `lock`."""
     for heading, locked in lock.sections.items():
         kind = heading.partition(" ")[0]
@@ -108,7 +98,7 @@ def find_breaches(lock: Surface, today: Surface) -> Iterator[Breach]:
             is_version = heading in DOCUMENTS and old.form.startswith("version ")
             if name not in section:
                 yield Breach(heading, f"`{was}` is gone", REMEDIES[kind])
-            elif not _is_kept(old, section[name], kind in INPUTS or is_version):
+            elif not _is_kept(old, section[name], kind == "settings" or is_version):
                 now = _format_entry(name, section[name])
                 yield Breach(heading, f"`{was}` is now `{now}`", REMEDIES[kind])
         for name, new in section.items():
@@ -139,12 +129,10 @@ def _refuse_addition(kind: str, name: str, entry: Entry, schema: int) -> str | N
         return REMEDIES[kind]
     if entry.since is not None and entry.since <= schema:
         return (
-            f"Programs of schema version {schema} refuse what they do not know. Mark it with a "
-            "later version: see p2p_aios.codec.versions."
+            f"Stored records of schema version {schema} lack it. Mark it with a later version: "
+            "see p2p_aios.codec.versions."
         )
-    return (
-        "Callers of the release do not give it: it needs a default." if entry.is_required else None
-    )
+    return "Files of the release lack it: it needs a default." if entry.is_required else None
 
 
 def _is_kept(old: Entry, new: Entry, is_input: bool) -> bool:
@@ -154,15 +142,6 @@ def _is_kept(old: Entry, new: Entry, is_input: bool) -> bool:
 
 
 def _accepts_more(old: str, new: str) -> bool:
-    if old == "keyword":
-        return _POSITION.fullmatch(new) is not None
-    if old.startswith("value"):
-        # "value" or "values", and then the choices, if there are any.
-        (count, *choices), (new_count, *new_choices) = old.split(), new.split()
-        has_choices = not new_choices or bool(choices and set(choices) <= set(new_choices))
-        return new_count in (count, "values") and has_choices
-    if old.startswith("-> "):
-        return False
     if _BOUNDS.sub("", old) not in (bare := _BOUNDS.sub("", new), bare.removesuffix(" | None")):
         return False
     bounds = zip(_BOUNDS.findall(old), _BOUNDS.findall(new), strict=True)
