@@ -27,10 +27,6 @@ NAME_CHARS_MAX: Final = 31
 _CHUNK_BYTES: Final = 1 << 20
 _ENDING: Final = re.compile(r"\.[A-Za-z0-9]{1,5}")
 _WORD: Final = re.compile(r"[A-Za-z]+([-_.][A-Za-z]+)*[0-9]{0,2}")
-_BYTE_ORDER_MARKS: Final = (b"\xff\xfe", b"\xfe\xff")
-"""Byte order marks of UTF-16, which some editors write."""
-_TOML_PLACE: Final = re.compile(r"\(at line (\d+), column (\d+)\)$")
-_TOML_REPEATS: Final = ("Cannot overwrite", "Cannot declare", "Duplicate", "Cannot redefine")
 
 
 class FileMissing(Exception):
@@ -157,13 +153,11 @@ def _read(handle: int, length: int, is_stream: bool, is_line: bool) -> bytes:
 
 def decode_text(data: bytes) -> str:
     """Decode UTF-8, with or without a byte order mark. Raises FileMalformed."""
-    if data.startswith(_BYTE_ORDER_MARKS):
-        raise FileMalformed("it is UTF-16 text; save it as UTF-8")
     try:
         return data.decode("utf-8-sig")
     except UnicodeDecodeError:
         pass
-    raise FileMalformed("it is not UTF-8 text")
+    raise FileMalformed("it is not UTF-8 text; save it as UTF-8")
 
 
 def parse_json(text: str, parse_float: Callable[[str], Any] = Decimal) -> Any:
@@ -215,20 +209,11 @@ def parse_toml(text: str, parse_float: Callable[[str], Any] = float) -> dict[str
     try:
         return tomllib.loads(text, parse_float=parse_float)
     except tomllib.TOMLDecodeError as error:
-        why = _toml_fault(str(error))
+        # Its own message may repeat a part of the file.
+        where = f"line {error.lineno}, column {error.colno}"
+        why = f"it is not TOML at {where}: write `name = value` once, and text in double quotes"
     except ValueError, ArithmeticError:
         why = "it is not TOML: a number is too long"
     except RecursionError:
         why = "it is not TOML: it is nested too deeply"
     raise FileMalformed(why)
-
-
-def _toml_fault(told: str) -> str:
-    """Our message for an error of `tomllib`, which may repeat parts of the file."""
-    place = _TOML_PLACE.search(told)
-    where = f"line {place[1]}, column {place[2]}" if place else "the end"
-    if told.startswith(_TOML_REPEATS):
-        return f"{where}: this name appears twice; keep one"
-    if told.startswith("Unterminated string"):
-        return f"{where}: a closing quote is missing"
-    return f"it is not TOML at {where}: write `name = value`, and text in double quotes"

@@ -98,10 +98,10 @@ def test_json_that_is_refused(text: str, why: str) -> None:
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        ("a = 1\na = 2\n", "line 2, column 6: this name appears twice"),
-        ("[a]\n[a]", "line 2.* appears twice"),
-        ("x = {b = 1, b = 2}", "appears twice"),
-        ('x = "', "closing quote is missing"),
+        ("a = 1\na = 2\n", "line 2, column 6: write `name = value` once"),
+        ("[a]\n[a]", "line 2.* once"),
+        ("x = {b = 1, b = 2}", "line 1.* once"),
+        ('x = "', "line 1, column 6.* quotes"),
         ("x = y", "line 1, column 5"),
         ("x = " + "[" * 100_000, "nested too deeply"),
         ("x = " + "9" * 5000, "a number is too long"),

@@ -49,7 +49,7 @@ def read_lines(path: Path, options: TableOptions, notes: list[str]) -> Iterator[
     if has_shards(path):
         yield from _read_shards(list_shards(path), options, notes)
         return
-    with open_plain(path, options, notes) as (file, form):
+    with open_plain(path, options) as (file, form):
         if form != "jsonl":
             raise faults.malformed(path, _NO_REQUESTS)
         line = b""
@@ -64,7 +64,7 @@ def glance_at_lines(path: Path, options: TableOptions, count: int) -> list[bytes
     for shard in list_shards(path).files if has_shards(path) else [ShardFile(str(path), str(path))]:
         if os.path.isdir(shard.place) or shard.place.lower().endswith(ARROW_ENDINGS):
             break
-        with shard.reading([]) as place, open_plain(place, options, []) as (file, form):
+        with shard.reading([]) as place, open_plain(place, options) as (file, form):
             if form != "jsonl" and file.size:
                 break
             if lines := [*islice(list_lines(file, options, lambda _: None), count)]:
@@ -76,8 +76,11 @@ def list_lines(
     file: PlainFile, options: TableOptions, on_share: Callable[[float], None] = tell_share
 ) -> Iterator[bytes]:
     """List the lines that are not empty."""
-    for start, end in open_json(file, options).ranges():
-        lines = [*filter(bytes.strip, file.read(start, end).splitlines())]
+    records = open_json(file, options)
+    # Once the user has named the encoding, a line that breaks it is only one broken request.
+    read = file.read if options.encoding else records.read
+    for start, end in records.ranges():
+        lines = [*filter(bytes.strip, read(start, end).splitlines())]
         for first in range(0, len(lines), LINES_AT_ONCE):
             on_share((start + (end - start) * first / len(lines)) / file.size)
             yield from lines[first : first + LINES_AT_ONCE]
@@ -87,10 +90,10 @@ def _read_shards(shards: ShardList, options: TableOptions, notes: list[str]) -> 
     def tell(number: int, share: float) -> None:
         tell_share((number + share) / len(shards.files))
 
-    remarks, empty = list[str](), list[str]()
+    empty = []
     for number, shard in enumerate(shards.files):
         line, has_request = b"", False
-        with shard.reading(remarks) as path, open_plain(path, options, remarks) as (file, form):
+        with shard.reading([]) as path, open_plain(path, options) as (file, form):
             if form != "jsonl" and file.size:
                 raise faults.malformed(path, _NO_REQUESTS)
             for line in list_lines(file, options, partial(tell, number)):
@@ -102,7 +105,7 @@ def _read_shards(shards: ShardList, options: TableOptions, notes: list[str]) -> 
             raise faults.malformed(shard.name, _NO_REQUESTS)
     if len(empty) == len(shards.files):
         raise faults.malformed(shards.title, "all shards are empty")
-    notes += shards.summarize(remarks, empty)
+    notes += shards.summarize((), empty)
 
 
 def _is_request(line: bytes) -> bool:

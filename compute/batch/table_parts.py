@@ -52,12 +52,10 @@ _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 
 
 @contextmanager
-def open_plain(
-    path: Path, options: TableOptions, notes: list[str]
-) -> Iterator[tuple[PlainFile, str]]:
+def open_plain(path: Path, options: TableOptions) -> Iterator[tuple[PlainFile, str]]:
     """Open a file for one reading, as `open_file` does."""
     with watch_file(path):
-        opened = open_file(path, options, notes, UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
+        opened = open_file(path, options, UNPACKED_BYTES_MAX)
         with closing(opened[0]):
             yield opened
 
@@ -98,7 +96,7 @@ def open_marked(
         whole = load_dataset(path, options.sheet).table
         yield table(lambda: iter([(with_periods(whole) if purpose.reads_types else whole, [])]))
         return
-    with open_plain(path, options, notes) as (file, form):
+    with open_plain(path, options) as (file, form):
         if form == "csv":
             records = open_csv(file, options, notes, is_strict=keeps_first, keeps_apart=keeps_apart)
             written = table(partial(_mend_csv, records), True, records.form.separator)
@@ -136,7 +134,7 @@ def needs_keeping_apart(path: Path, options: TableOptions) -> bool:
 
 def _may_have_long_digits(path: Path, options: TableOptions) -> bool:
     """Searching the bytes of a CSV file takes a tenth of the time of parsing it."""
-    with open_plain(path, options, []) as (file, form):
+    with open_plain(path, options) as (file, form):
         starts, length = range(0, file.size, _SEARCHED_BYTES), _SEARCHED_BYTES + _LONG_DIGITS
         pieces = (file.read(start, start + length) for start in starts)
         return form != "csv" or any(map(_has_long_run, pieces))
@@ -195,7 +193,7 @@ def _read_json(
 
 def has_broken_json(path: Path, options: TableOptions) -> bool:
     """Tell whether a file of JSON has a text that is no Unicode. Reading it tells other faults."""
-    with suppress(AiosError, OSError), open_plain(path, options, []) as (file, form):
+    with suppress(AiosError, OSError), open_plain(path, options) as (file, form):
         if form == "jsonl":
             records = open_json(file, options, [])
             pieces = (records.read(start, end) for start, end in records.ranges())

@@ -72,7 +72,7 @@ def _read_both(
     with ExitStack() as stack:
         if isinstance(rows, str | os.PathLike):
             stack.enter_context(watch_file(path := Path(rows)))
-            file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
+            file, form = open_file(path, options, LOADED_BYTES_MAX)
             stack.callback(file.close)
             cells = load_cells(file, form, options, strict_notes := [*notes], is_strict=True)
         else:

@@ -29,12 +29,14 @@ def verify_training(
     trusted: Trusted | None = None,
     *,
     part: int | None = None,
+    encoding: str = "",
     on_step: OnRepeating = lambda _step, _share: None,
     prove_trainings: ProveTrainings | None = None,
 ) -> FolderVerification:
     """Check a folder as `verify_folder` does, and then calculate all its trials again.
 
     part: only this part of the best trial, from 1.
+    encoding: that of the data, if it is not UTF-8 and the folder names none.
     Raises Invalid(`retraining_impossible`), and as `verify_folder`, `plan_training`, `run_part`.
     """
     folder = Path(folder)
@@ -45,7 +47,7 @@ def verify_training(
         return outcome
     proof = (saved := read_fit(folder)).proof
     before = None if part is None else _read_state_before(folder, proof, part)
-    plan = _plan_again(saved, Path(data), on_step)
+    plan = _plan_again(saved, Path(data), encoding, on_step)
     if difference := _compare_plan(proof, plan, Path(data)):
         return replace(outcome, differences=(difference,))
     recipes = {proof.work_of(trial).recipe: schema.encode(trial.recipe) for trial in proof.trials}
@@ -72,13 +74,14 @@ def _read_state_before(folder: Path, proof: TrainingProof, part: int) -> bytes |
     return read_hashed(path, states[part - 2])
 
 
-def _plan_again(saved: SavedFit, data: Path, on_step: OnRepeating) -> FitPlan:
+def _plan_again(saved: SavedFit, data: Path, encoding: str, on_step: OnRepeating) -> FitPlan:
     proof, base = saved.proof, None
     if proof.base is not None:
         from compute.pretrained.api import find_base
 
         base = proof.base.name or str(find_base(proof.base, None, on_step).folder)
-    options, features = replace(proof.options, base=base), saved.model.features
+    reading = proof.options.reading.with_encoding(encoding)
+    options, features = replace(proof.options, base=base, reading=reading), saved.model.features
     plan = plan_training(data, options, on_step, repeats=saved.version)
     if plan.features == features or features.types:
         return plan

@@ -82,7 +82,7 @@ def check_input(path: Path, task: RowTask, bytes_max: int) -> None:
 
 def check_format(path: Path, advice: str = _FILE_FORM, bytes_max: int = SMALL_BYTES_MAX) -> None:
     """Refuse other formats, and what unpacks to too much. Raises Invalid."""
-    file, form = open_file(path, DEFAULT_OPTIONS, [], bytes_max, SMALL_BYTES_MAX)
+    file, form = open_file(path, DEFAULT_OPTIONS, bytes_max)
     with closing(file):
         if form not in ("csv", "jsonl", "parquet") or _JSON_ARRAY.match(file.read(0, 1024)):
             raise malformed(path, advice)

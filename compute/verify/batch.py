@@ -11,7 +11,7 @@ import secrets
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from itertools import chain, compress, count, islice, repeat
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -139,12 +139,14 @@ async def verify_job(
     sample: int | Literal["auto"] | None = "auto",
     on_progress: Callable[[float], None] = lambda _: None,
     downloaded: Sequence[Path] = (),
+    encoding: str = "",
 ) -> JobVerification:
     """Check every row of an output, and calculate `sample` random rows again; None means all.
 
     "auto" is `SAMPLE_ROWS`, but all rows of a local run, since nothing else vouches for them. Such
     a run needs no client. source, model: if they are no longer where the record says.
     downloaded: files of results from the Batch API, which must follow from this output.
+    encoding: that of the input, if it is not UTF-8 and the record names none.
 
     Raises Invalid: `job_record_unfit`, `data_file_missing`, `unknown_job`, and as `open_sources`,
     `read_blocks`, `open_recorded` and `read_key`.
@@ -155,6 +157,8 @@ async def verify_job(
 
     def run() -> JobVerification:
         record = read_record(output)
+        table = record.options.table.with_encoding(encoding)
+        record = replace(record, options=replace(record.options, table=table))
         is_local = record.chain is None
         if not is_local and (not client or trio.from_thread.run(client.chain)[0] != record.chain):
             why = f"this batch ran on chain {(record.chain or b'').hex()}; ask one of its nodes"

@@ -85,7 +85,7 @@ def _read_cells(file: Path, options: TableOptions, tell: Callable[[str], None]) 
         copy = Path(folder, "transfers.jsonl" if start in b"{[" else "transfers")
         copy.write_bytes(data)
         try:
-            plain, form = open_file(copy, options, notes, FILE_BYTES_MAX, FILE_BYTES_MAX)
+            plain, form = open_file(copy, options, FILE_BYTES_MAX)
         except Invalid as fault:
             why = fault.message.replace(str(copy), str(file))
             raise Invalid("transfer_file_unreadable", why) from None

@@ -3,7 +3,7 @@
 `reader` is the entrance, and `parts` (values unchanged) and `scanning` are those for tables that do
 not fit into memory. Then follow a file:
 
-- `opening` finds its bytes, with `formats`, `unpacking` and `encodings`.
+- `opening` finds its bytes, with `formats` and `unpacking`.
 - `loading` gets its cells: from `lines` of `csv_format` or `json_format` (with `json_shape`), from
   a `workbook` (after `workbook_trial`), from `parquet`, an `archive`, or a `dataset`. For SPSS,
   Stata and SAS, `readstat` runs `readstat_child`, and `variables` applies dates and `codebooks`.

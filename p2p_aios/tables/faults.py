@@ -15,6 +15,10 @@ LOADED_BYTES_MAX: Final = 4 << 30
 """Of a table that is read into memory as a whole, unpacked."""
 LOADED_ROWS_MAX: Final = 100_000_000
 LOADED_CELLS_MAX: Final = 1_000_000_000
+NOT_UTF8: Final = (
+    "it is not UTF-8 text: save it as UTF-8, or name its encoding with --encoding, such as cp1252, "
+    "cp1250 or utf-16"
+)
 
 
 class TableFault(Exception):

@@ -17,9 +17,9 @@ from p2p_aios.tables.csv_format import (
     find_separator,
     line_ends,
 )
-from p2p_aios.tables.encodings import NOT_UTF8
 from p2p_aios.tables.faults import (
     COLUMNS_MAX,
+    NOT_UTF8,
     RECORD_BYTES_MAX,
     TableFault,
     malformed,
@@ -121,7 +121,7 @@ def open_json(
     records = LineFile(file, JsonLines(), *_bounds(file, options))
     if notes is None or not any(map(has_idle_digits, starmap(file.read, records.ranges()))):
         return records
-    if names := find_twin_fractions(starmap(file.read, records.ranges())):
+    if names := find_twin_fractions(starmap(records.read, records.ranges())):
         notes.append(
             f"{file.path}: in {listed(names)}, different numbers are read as one value, as 1.10 "
             "and 1.1 are; if they are codes, put them in quotes, and name the column with --text"

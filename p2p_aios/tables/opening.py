@@ -1,11 +1,12 @@
 """Opens a file of any format: unpacks it, finds its format, and turns text into UTF-8."""
 
+import codecs
 import zipfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from p2p_aios.tables.encodings import as_utf8
-from p2p_aios.tables.faults import malformed
+from p2p_aios.tables.faults import NOT_UTF8, malformed, place
 from p2p_aios.tables.formats import READSTAT_FORMATS, format_of, zip_format
 from p2p_aios.tables.json_array import unwrap_array
 from p2p_aios.tables.options import TableOptions
@@ -35,18 +36,13 @@ _OTHERS: Final = {
 }
 
 
-def open_file(
-    path: Path, options: TableOptions, notes: list[str], bytes_max: int, checked_bytes: int
-) -> tuple[PlainFile, str]:
-    """The plain bytes, which the caller closes, and their format.
-
-    checked_bytes: how much of a text decides its encoding. Raises as `unpack` and `as_utf8`.
-    """
+def open_file(path: Path, options: TableOptions, bytes_max: int) -> tuple[PlainFile, str]:
+    """The plain bytes, which the caller closes, and their format. Raises as `unpack`."""
     file = unpack(path, options.sheet, bytes_max)
     try:
         if binary := _binary_format(file):
             return file, binary
-        file = as_utf8(file, options.encoding, checked_bytes, notes)
+        file = _as_utf8(file, options.encoding)
         if file.name.suffix.lower() == ".json":
             return file if options.skip_rows else unwrap_array(file, bytes_max), "jsonl"
     except BaseException:
@@ -55,6 +51,29 @@ def open_file(
     named = format_of(str(file.name))
     is_json = file.read(0, 1024).lstrip(b"\xef\xbb\xbf \t\r\n").startswith((b'{"', b"{ ", b"{\n"))
     return file, "jsonl" if named == "jsonl" or (is_json and named != "csv") else "csv"
+
+
+def _as_utf8(file: PlainFile, encoding: str) -> PlainFile:
+    """Text that should be UTF-8 already is checked later, by `LineFile.read`."""
+    # English in UTF-16 is valid UTF-8, with a zero byte beside each letter.
+    if not encoding and b"\0" in file.read(0, 1024):
+        raise malformed(file.path, NOT_UTF8)
+    if codecs.lookup(encoding or "utf-8").name in ("utf-8", "utf-8-sig"):
+        return file
+    return file.rewritten(_transcode(file, encoding))
+
+
+def _transcode(file: PlainFile, encoding: str) -> Iterator[bytes]:
+    line = 1
+    try:
+        for text in codecs.iterdecode(file.blocks(), encoding):
+            yield text.encode()
+            line += text.count("\n")
+    except UnicodeError as error:
+        if isinstance(error, UnicodeDecodeError):
+            line += error.object[: error.start].count(b"\n")
+        why = f"it is not {encoding}: name its encoding with --encoding"
+        raise malformed(place(file.path, line), why) from None
 
 
 def _binary_format(file: PlainFile) -> str:

@@ -2,7 +2,7 @@
 
 import codecs
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
@@ -23,7 +23,7 @@ class TableOptions:
     decimal: OptionText = ""
     """`.` or `,`. The other one may then stand between thousands."""
     encoding: OptionText = ""
-    """A name that Python knows, such as `cp1250`."""
+    """A name that Python knows, such as `cp1250`. Empty: UTF-8."""
     header: bool | None = None
     """Whether the first row of the table names the columns."""
     names: OptionTexts = ()
@@ -59,6 +59,10 @@ class TableOptions:
             "".encode(self.encoding or "utf-8")  # Refuses codecs such as `hex`.
         except LookupError, ValueError:
             raise _wrong("--encoding must be a name such as utf-8, cp1252 or shift_jis") from None
+
+    def with_encoding(self, encoding: str) -> "TableOptions":
+        """Complete the options of stored work. An encoding that they name stays."""
+        return replace(self, encoding=self.encoding or encoding)
 
 
 def _wrong(why: str) -> Invalid:

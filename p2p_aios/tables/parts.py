@@ -80,7 +80,7 @@ def open_parts(path: Path, options: TableOptions, kinds: ColumnKinds | None = No
     """
     notes: list[str] = []
     options = replace(options, exact=True)
-    file, form = open_file(path, options, notes, UNPACKED_BYTES_MAX, lines.FIRST_BYTES)
+    file, form = open_file(path, options, UNPACKED_BYTES_MAX)
     parts: TableParts
     has_shared_labels = False
     try:

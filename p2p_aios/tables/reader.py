@@ -150,7 +150,7 @@ def load_table(
     if path.is_dir():
         return type_cells(path, load_dataset(path, options.sheet), options, notes, purpose)
     with watch_file(path):
-        file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
+        file, form = open_file(path, options, LOADED_BYTES_MAX)
         with closing(file):
             cells = load_cells(file, form, options, notes, keeps_apart=purpose.keeps_apart)
             return type_cells(path, cells, options, notes, purpose)

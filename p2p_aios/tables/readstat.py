@@ -77,7 +77,7 @@ def read_labelled(
         raise _damaged(file, form)
     check_loaded(file.path, len(variables[0].values), len(variables))
     if form == "stata":
-        _check_stata(file, variables, options, notes)
+        _check_stata(file, variables, options)
     if form == "xpt":
         # The format does not count its rows, and the library drops half a row without a word.
         end = start + sum(variable.width * len(variable.values) for variable in variables)
@@ -137,14 +137,15 @@ def _run_library(
 
 
 def _check_stata(
-    file: PlainFile, variables: Sequence[StoredVariable], options: TableOptions, notes: list[str]
+    file: PlainFile, variables: Sequence[StoredVariable], options: TableOptions
 ) -> None:
-    """Refuse a file that is cut off among its labels, and tell if its encoding is a guess."""
+    """Refuse a file that is cut off among its labels, or whose encoding would be a guess."""
     start, end = file.read(0, 32), file.read(max(0, file.size - 4096), file.size)
     if start.startswith(b"<") and b"</stata_dta>" not in end:
         raise _damaged(file, "stata")
     if _OLD_STATA.match(start) and not options.encoding and not all(v.is_ascii for v in variables):
-        notes.append(f"{file.path} is read as Windows-1252: if letters are wrong, use --encoding")
+        why = "name it with --encoding, such as cp1252 or cp1250"
+        raise ambiguous(file.path, f"Stata 13 and earlier do not save their encoding: {why}")
 
 
 def _find_xpt_rows(file: PlainFile) -> int:

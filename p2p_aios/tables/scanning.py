@@ -90,7 +90,7 @@ def open_untyped(
     """Only CSV, JSON and Parquet are read in parts. Raises as `reader.load_table`."""
     notes: list[str] = []
     with watch_file(path):
-        file, form = open_file(path, options, notes, UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
+        file, form = open_file(path, options, UNPACKED_BYTES_MAX)
         with closing(file):
             read: Callable[[], Iterator[pa.Table]]
             separator, is_written, records = "", False, None

@@ -233,7 +233,7 @@ def test_a_malformed_file_sends_nothing(tmp_path: Path, text: str, why: str) -> 
         ("amount , to\r\n\r\n 12345678901.00000001 , bob\r\n", {}),
         ("to,amount\nbob,12_345_678_901.00000001", {}),
         ("To;Amount;\nbob;12345678901.00000001;\n;;\n", {}),
-        ("TO\tAMOUNT\nbob\t12345678901.00000001".encode("utf-16"), {}),
+        ("TO\tAMOUNT\nbob\t12345678901.00000001".encode("utf-16"), {"encoding": "utf-16"}),
         ("to;amount\nbob;12.345.678.901,00000001", {"decimal": ","}),
         ("bob,12345678901.00000001", {"names": ("to", "amount")}),
         ('\ufeff{"amount": 12345678901.00000001, "to": "bob"}', {}),

@@ -4,9 +4,11 @@ import gzip
 import json
 import pickle
 import re
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from unittest.mock import patch
 
 import numpy as np
 import pyarrow as pa
@@ -15,11 +17,13 @@ import pytest
 
 from compute.contributor.data.tables import TableUse, read_rows
 from compute.models.local_data import LocalData
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump import copying
 from p2p_aios.pump.addresses import parse_source
 from p2p_aios.pump.chunk_store import FolderStore
+from p2p_aios.pump.intake import resume_intake
 from p2p_aios.pump.journal import JOURNAL, PumpPlan
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.source import open_source
@@ -27,7 +31,7 @@ from p2p_aios.tables import lines
 from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
-from tests.pump.datasets import pump, resume, rows_of
+from tests.pump.datasets import pump, resume, rows_of, silent
 from tests.tables.test_reader import GERMAN, SAVED, TABLE, save
 
 ROWS = [tuple(row.values()) for row in TABLE.to_pylist()]
@@ -184,9 +188,19 @@ def test_a_packed_file_goes_on_with_its_options(tmp_path, monkeypatch):
 
     with monkeypatch.context() as patched, pytest.raises(Unavailable, match="disk_full"):  # noqa: PT012
         patched.setattr(copying, "_take_part", stop)
-        pump(path, tmp_path / "out", part_rows=1, reading=GERMAN_WAY)
+        pump(path, tmp_path / "out", part_rows=1, reading=replace(GERMAN_WAY, encoding="cp1252"))
     made = resume(tmp_path / "out")
     assert (made.tables[0].name, rows_of(tmp_path / "out", made)) == ("sales", ROWS)
+
+
+def test_a_pump_that_goes_on_in_another_encoding_begins_again(tmp_path):
+    """The bounds of its parts are places in the bytes, which the encoding moves."""
+    path, out = save(tmp_path, "town\nKöln\nBonn\n"), tmp_path / "out"
+    with patch.object(copying, "write_manifest", side_effect=OSError), suppress(OSError):
+        pump(path, out, part_rows=1)
+    order = PumpOrder(str(path), reading=TableOptions(encoding="cp1252"))
+    made = resume_intake(open_place(str(path), None, False, is_source=True), order, out, 2, silent)
+    assert rows_of(out, made) == [("KÃ¶ln",), ("Bonn",)]
 
 
 def test_a_journal_from_before_these_options_goes_on(tmp_path):

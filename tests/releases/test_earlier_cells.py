@@ -1,8 +1,12 @@
-"""What release 0.13.1 has made of the files that today's reader gives other cells."""
+"""What release 0.13.1 has made of the files that today's reader gives other cells.
 
+`cells.tar.xz` has, for each file, a linear model of its column `y` (`-model`), its predictions
+(`-out.csv`) and a site's snapshot (`-rows`). `dataset` and `unfinished` are pumps of `labels.sav`.
+"""
+
+import re
 import shutil
 
-import numpy as np
 import pytest
 import trio
 
@@ -14,64 +18,29 @@ from compute.privacy.budget import PrivacyBudget
 from compute.sdk.retraining import verify_training
 from compute.studies.rows import RowNeeds
 from compute.verify.batch import verify_job
+from p2p_aios.pump.journal import JOURNAL
+from p2p_aios.pump.reading.casting import fingerprint
 from p2p_aios.tables.dataset import read_manifest
 from tests.pump.datasets import pump, resume, rows_of
-from tests.releases.old_program import share_release
+from tests.releases.packing import extract
+from tests.releases.trained.stored import DATA, ELSEWHERE, replace_path
 from tests.studies.snapshots import cells_of, snap
-from tests.tables.test_distinct_values import TRUST, write_table
-from tests.tables.test_readstat import write
+from tests.tables.test_distinct_values import TRUST
 
 pytestmark = pytest.mark.xdist_group("earlier cells")
 
 FILES = ("units.csv", "long.jsonl", "labels.sav", "sections.csv")
-RELEASE = """
-import os, sys
-from contextlib import suppress
-from pathlib import Path
-from unittest.mock import patch
-from compute.contributor.data.origin import DataOrigin, TableUse
-from compute.contributor.studies.snapshot import RowNeeds, UsedRows, take_snapshot
-from compute.studies.cohort import Cohort
-from compute.sdk.batches import ReadingOptions, open_batch
-from compute.sdk.trainings import FitOptions, open_training
-from p2p_aios.cli.pump.options import open_place
-from p2p_aios.pump.intake import PumpOrder, start_intake
-from p2p_aios.types.batches import BatchTask
-
-os.chdir(sys.argv[1])
-for name in sys.argv[2:]:
-    with open_training(name, f"{name}-model", FitOptions("y", model="linear")) as training:
-        training.run_here()
-    out, kept = f"{name}-out.csv", ReadingOptions(keep=("store_id",))
-    with open_batch(BatchTask.PREDICT, name, f"{name}-model", out, kept) as batch:
-        batch.run_here()
-    origin, used = DataOrigin(Path(name), TableUse(), ""), UsedRows(Path("used"))
-    os.mkdir(f"{name}-rows")
-    take_snapshot(Path(f"{name}-rows"), origin, None, RowNeeds(None), Cohort(()), used)
-
-def pump(folder, source=os.path.abspath("labels.sav")):
-    place = open_place(source, None, False, is_source=True)
-    start_intake(place, PumpOrder(source), Path(folder), 1, lambda *_: None)
-
-pump("dataset")
-with suppress(OSError), patch("p2p_aios.pump.copying.write_manifest", side_effect=OSError):
-    pump("unfinished")
-"""
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    folder, codes = tmp_path_factory.mktemp("cells"), [*TRUST] * 12
-    noise = np.random.default_rng(0).normal(size=len(codes)).round(2).tolist()
-    table = {"store_id": codes, "x": noise, "y": ["ab"[code > 3] for code in codes]}
-    units = {name: ["-" if name == "x" else "", *cells] for name, cells in table.items()}
-    write_table(folder / "units.csv", units)
-    long = [2**64 * (1 + code // 2) + code for code in codes]
-    write_table(folder / "long.jsonl", table | {"store_id": long})
-    write(folder / "labels.sav", table, variable_value_labels={"store_id": TRUST})
-    sections = {"y": ["1.1", "1.10", "1.2"] * 28, "patient_id": [*range(21)] * 4}
-    write_table(folder / "sections.csv", table | sections)
-    share_release("381bba5", tmp_path_factory).run("-c", RELEASE, folder, *FILES)
+    extract(DATA / "381bba5" / "cells.tar.xz", folder := tmp_path_factory.mktemp("cells"))
+    journal = folder / "unfinished" / JOURNAL
+    for file in (journal, *folder.glob("*.job.json")):
+        replace_path(file, ELSEWHERE, folder)
+    # The pump must take the unpacked file for the one that it has begun to read.
+    state = f'["state", "{fingerprint(folder / "labels.sav")}"'
+    journal.write_text(re.sub(r'\["state", "\w+"', state, journal.read_text()))
     return folder
 
 

@@ -49,7 +49,7 @@ def saved_anew(table: Path) -> Path:
     """Only the sketch of its rows tells."""
     rows = list(csv.DictReader(table.read_text("utf-8").splitlines()))
     turned = [dict(reversed(row.items())) for row in reversed(rows[3:])]
-    return write_csv(Path("own", "anew.csv"), turned, "\t", "utf-16")
+    return write_csv(Path("own", "anew.csv"), turned, "\t", "utf-8-sig")
 
 
 @pytest.mark.parametrize("change", [untouched, copied, overwritten, saved_anew])

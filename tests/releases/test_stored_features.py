@@ -5,10 +5,13 @@ from pathlib import Path
 import pytest
 
 from compute.features.encoding import decode_features, encode_features, read_features
+from tests.releases.trained.cells import FILES
 from tests.releases.trained.readers import read_case
 from tests.releases.trained.stored import RELEASES, unpacked
 
 DOCUMENTS = ("number", "date", "words", "class", "amount", "tokens", "chat", "vector", "basket")
+GUESSED = dict(zip(FILES["words"], ("cp1252", "utf-16"), strict=False))
+"""The files whose encodings the releases have guessed."""
 ADVICE = (
     "A changed reading of cells needs a new version of the features. Stored models and running "
     "tasks rely on these:"
@@ -34,7 +37,8 @@ def test_cells_are_read_as_the_release_read_them(cases, name, caplog):
     caplog.set_level("ERROR")  # The readers' notes on odd cells would bury the failure.
     document, changes = read_features(Path("cells", name, "features.json")), []
     for case in cases[name]:
-        now = read_case(document, case)
+        named = {"encoding": GUESSED.get(Path(case["file"]).read_bytes(), "")}
+        now = read_case(document, case | {"options": case["options"] | named})
         changes += [
             f"{case['cells']} in {case['file']}, options {case['options']}, by the {reader!r} "
             f"reader:\n  then {then}\n  now  {now[reader]}"

@@ -61,7 +61,7 @@ TYPED = pa.table(
 )
 WRITERS = {
     "plain.csv": lambda path: path.write_text(PLAIN),
-    "german.csv": lambda path: path.write_text(GERMAN, "utf-16"),
+    "german.csv": lambda path: path.write_text(GERMAN, "utf-8-sig"),
     "t.parquet": partial(pq.write_table, TYPED),
     "t.xlsx": partial(pd.DataFrame(CELLS).to_excel, index=False),
     "t.json": partial(pd.DataFrame(CELLS).to_json, orient="records"),

@@ -6,6 +6,7 @@ import pytest
 
 from p2p_aios.errors import Invalid
 from p2p_aios.tables import json_array
+from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import load_table
 
 ROWS = [{"text": text, "more": [{"n": 1}]} for text in ('a"}, {', "é\n]\\", "c")]
@@ -18,7 +19,7 @@ def test_records_keep_values_and_lines(tmp_path, monkeypatch, block, encoding, i
     monkeypatch.setattr(json_array, "BLOCK_BYTES", block)
     path = tmp_path / "rows.json"
     path.write_text(json.dumps(ROWS, indent=indent, ensure_ascii=False), encoding, newline="\r\n")
-    loaded = load_table(path)
+    loaded = load_table(path, TableOptions(encoding=encoding))
     assert (loaded.table.to_pylist(), loaded.lines.tolist()) == (ROWS, lines)
 
 

@@ -82,11 +82,10 @@ SAVED = {
     "commas.tsv": CLEAN,
     "pipes.txt": CLEAN.replace(",", "|"),
     "german.csv": GERMAN,
-    "windows.csv": GERMAN.replace("\n", "\r\n").encode("cp1252"),
+    "windows.csv": GERMAN.replace("\n", "\r\n"),
     "mac.csv": CLEAN.replace("\n", "\r").replace("ü", "u\u0308"),
     "mark.csv": CLEAN.encode("utf-8-sig"),
-    "unicode.txt": CLEAN.replace(",", "\t").encode("utf-16"),
-    "no-mark.csv": CLEAN.encode("utf-16-be"),
+    "unicode.txt": CLEAN.replace(",", "\t"),
     "blanks.csv": CLEAN.replace(",", " , "),
     "padded-quotes.csv": CLEAN.replace(",Ben,", ', "Ben" ,').replace("1234.5", ' "1,234.5"'),
     "quoted.csv": '"' + CLEAN.replace(",", '","').replace("\n", '"\n"')[:-1],
@@ -110,7 +109,7 @@ SAVED = {
     ),
     "t.csv.gz": gzip.compress(CLEAN.encode()),
     "packed.csv": gzip.compress(CLEAN.encode()),
-    "t.csv.bz2": bz2.compress(GERMAN.encode("cp1252")),
+    "t.csv.bz2": bz2.compress(GERMAN.encode()),
     "t.jsonl.xz": lzma.compress(RECORDS.encode()),
     "t.csv.zst": pa.compress(CLEAN.encode(), "zstd", asbytes=True),
     "t.zip": zipped(readme_txt="about", t_csv=CLEAN),
@@ -232,7 +231,7 @@ def test_the_first_column_is(tmp_path, content, values):
     ("name", "content", "where"),
     [
         ("t.csv", 'Title\n\nn,a\n"x\ny",1\n\n,\nz,two\n', "line 8"),
-        ("t.csv.gz", gzip.compress("n,a\r\nx,1\r\n\r\nz,two".encode("utf-16")), "line 4"),
+        ("t.csv.gz", gzip.compress(b"n,a\r\nx,1\r\n\r\nz,two"), "line 4"),
         ("t.jsonl", '{"a": 1}\n\n{"n": "z", "a": "two"}\n', "line 3"),
         ("t.xlsx", workbook(S=[[], ["n", "a"], ["x", 1], [], ["z", "two"]]), "row 5"),
         ("t.parquet", parquet(pa.table({"a": ["1", "two"]})), "row 2"),
@@ -255,10 +254,34 @@ def test_parts_of_json_are_joined_by_name(tmp_path, monkeypatch):
     assert read_table(save(tmp_path, records, "t.jsonl")).to_pydict() == expected
 
 
+@pytest.mark.parametrize("name", ["t.csv", "t.csv.gz", "t.jsonl", "t.json"])
+@pytest.mark.parametrize(
+    ("town", "encoding"),
+    [
+        *(("Plzeň", "cp1250"), ("Köln", "cp1252"), ("東京", "shift_jis"), ("Plzeň", "utf-32")),
+        *((town, f"utf-16{order}") for town in ("Oslo", "Омск") for order in ("", "-le", "-be")),
+    ],
+)
+def test_text_is_utf8_unless_its_encoding_is_named(tmp_path, name, town, encoding):
+    record = f'{{"town": "{town}"}}'
+    text = {"t.jsonl": record, "t.json": f"[{record}]"}.get(name, f"town\r\n{town}\r\n")
+    pack = gzip.compress if name.endswith(".gz") else bytes
+    path = save(tmp_path, pack(text.encode(encoding)), name)
+    with pytest.raises(Invalid, match=r"data_file_malformed.*not UTF-8.*--encoding"):
+        read_table(path)
+    assert read_table(path, TableOptions(encoding=encoding)).to_pydict() == {"town": [town]}
+
+
+def test_text_that_is_not_in_the_named_encoding_is_refused(tmp_path):
+    path = save(tmp_path, "town\nBrno\nŤuhýk\n".encode("cp1250"))
+    for encoding in ("cp1252", "utf-8"):
+        with pytest.raises(Invalid, match=r"data_file_malformed.*line 3: it is not"):
+            read_table(path, TableOptions(encoding=encoding))
+
+
 def test_what_was_assumed_is_told(tmp_path):
-    content = "Report\n\n1,é,3.5\n2,b,4\n3,c,$5\n".encode("cp1252")
-    encoding, title, header, text = load_table(save(tmp_path, content)).notes
-    assert "Windows-1252" in encoding
+    content = "Report\n\n1,é,3.5\n2,b,4\n3,c,$5\n"
+    title, header, text = load_table(save(tmp_path, content)).notes
     assert "line 3: the table begins here" in title
     assert "--names" in header
     assert "line 5, column 'column_3'" in text

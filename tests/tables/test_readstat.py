@@ -93,9 +93,10 @@ def test_tagged_missing_values_and_short_floats_of_stata(tmp_path):
     assert read_table(path).to_pydict() == {"sex": ["female", None]}
     old = pd.DataFrame({"x": np.float32([34.4, 123456792]), "town": ["Köln", ""]})
     old.to_stata(path, write_index=False, version=114)
-    loaded = load_table(path)
-    assert loaded.table.to_pydict() == {"x": [34.4, 123456792], "town": ["Köln", None]}
-    assert "Windows-1252" in loaded.notes[0]
+    with pytest.raises(Invalid, match=r"data_file_ambiguous.*Stata 13.*--encoding"):
+        read_table(path)
+    table = read_table(path, TableOptions(encoding="cp1252"))
+    assert table.to_pydict() == {"x": [34.4, 123456792], "town": ["Köln", None]}
 
 
 def test_sas_takes_its_labels_from_the_catalogue_beside_it(tmp_path):

@@ -175,7 +175,7 @@ def _load_mapped(
     """The cells under their final names, and the reader's notes."""
     notes: list[str] = []
     with watch_file(path):
-        file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
+        file, form = open_file(path, options, LOADED_BYTES_MAX)
         with closing(file):
             cells = load_cells(
                 file, form, options, notes, is_strict=is_strict, keeps_apart=keeps_apart

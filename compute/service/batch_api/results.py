@@ -58,7 +58,7 @@ def list_unfinished(folder: Path, status: str) -> int:
 
 def _list_ids(source: Path) -> Iterator[str]:
     """It has passed `check_requests`."""
-    file, _ = open_file(source, DEFAULT_OPTIONS, [], SMALL_BYTES_MAX, SMALL_BYTES_MAX)
+    file, _ = open_file(source, DEFAULT_OPTIONS, SMALL_BYTES_MAX)
     with closing(file):
         for span in open_json(file, DEFAULT_OPTIONS).ranges():
             for line in filter(bytes.strip, file.read(*span).splitlines()):

@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import copy_context
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -18,7 +18,7 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_row_progress
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.storage_access import Owning, use_storage
-from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.shell.table_options import EncodingOption, TableReading
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.api import (
@@ -202,6 +202,7 @@ def resume(
     clustered: Clustered,
     password: Password,
     jobs: ReadersOption = 2,
+    encoding: EncodingOption = "",
 ) -> None:
     """Go on with a dataset that is not complete.
 
@@ -209,6 +210,7 @@ def resume(
     aios pump resume customers/
     """
     order = open_journal(find_unfinished(dataset, _work()), is_read_only=True).plan.order
+    order = replace(order, reading=order.reading.with_encoding(encoding))
     place = password.open(order.source)
     _fill(resume_intake, place, order, dataset, jobs, owning, clustered)
 

@@ -23,6 +23,14 @@ FormulasOption = Annotated[
         help="In CSV, put an apostrophe before a text such as =1+1, which a spreadsheet would run.",
     ),
 ]
+EncodingOption = Annotated[
+    str,
+    typer.Option(
+        metavar="NAME",
+        show_default=False,
+        help="The table's encoding, such as cp1252, if it is neither UTF-8 nor recorded.",
+    ),
+]
 
 
 def _option(*flags: str, **settings: Any) -> Any:
@@ -39,7 +47,9 @@ class TableReading:
         str, _option(metavar="CHARACTER", help="What stands between cells, such as ';' or tab.")
     ] = ""
     decimal: Annotated[str, _option(metavar=".|,", help="The decimal mark of numbers.")] = ""
-    encoding: Annotated[str, _option(metavar="NAME", help="Such as cp1250 or shift_jis.")] = ""
+    encoding: Annotated[
+        str, _option(metavar="NAME", help="If not UTF-8. Such as cp1252, utf-16 or shift_jis.")
+    ] = ""
     header: Annotated[
         bool | None, _option("--header/--no-header", help="The first row names the columns.")
     ] = None

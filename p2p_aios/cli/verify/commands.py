@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress, open_steps
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.table_options import EncodingOption
 from p2p_aios.cli.shell.verdicts import tell_trust, tell_verdict, trust_node
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
@@ -84,6 +85,7 @@ def verify_model(
         int | None,
         typer.Option(min=1, metavar="N", help="With --retrain: repeat only this part, from 1."),
     ] = None,
+    encoding: EncodingOption = "",
 ) -> None:
     """Follow a model back to its data: calculate all rounds again, and check each record.
 
@@ -104,10 +106,12 @@ def verify_model(
     """
     if part is not None and data is None:
         raise typer.BadParameter("--part needs the data: give --retrain DATA")
+    if encoding and data is None:
+        raise typer.BadParameter("--encoding needs the data: give --retrain DATA")
     if data is not None:
         if folder is None or task is not None:
             raise typer.BadParameter("--retrain needs a model folder, and no --task")
-        _retrain(folder, data, part)
+        _retrain(folder, data, part, encoding)
         return
     if folder is not None and task is None:
         _verify_folder(folder)
@@ -152,13 +156,19 @@ def _verify_folder(folder: Path) -> None:
     _tell_model(outcome)
 
 
-def _retrain(folder: Path, data: Path, part: int | None) -> None:
+def _retrain(folder: Path, data: Path, part: int | None, encoding: str) -> None:
     from compute.sdk.retraining import verify_training
 
     trusted = current().read_trusted()
     with open_steps() as show:
         outcome = verify_training(
-            folder, data, trusted, part=part, on_step=show, prove_trainings=_prove_trainings
+            folder,
+            data,
+            trusted,
+            part=part,
+            encoding=encoding,
+            on_step=show,
+            prove_trainings=_prove_trainings,
         )
     _tell_model(outcome)
 
@@ -268,6 +278,7 @@ def verify_job(
         list[Path] | None,
         typer.Option(metavar="FILE", help="Also check this output or error file of the Batch API."),
     ] = None,
+    encoding: EncodingOption = "",
 ) -> None:
     """Check the output of a batch, and calculate random rows again. Status 1 means a difference.
 
@@ -293,7 +304,7 @@ def verify_job(
         trusted = trust_node()
     if is_whole or sample is not None:
         check = partial(check, sample=sample)
-    check = partial(check, downloaded=downloaded or ())
+    check = partial(check, downloaded=downloaded or (), encoding=encoding)
     with open_progress("checking the rows") as report:
         check = partial(check, source=source, model=model, on_progress=report)
         found = trio.run(check, None) if trusted is None else ask(check, checked=trusted)

@@ -10,6 +10,7 @@ from compute.privacy.budget import DELTA, check_delta, epsilon_of
 from p2p_aios.cli.shell.arguments import JsonOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.table_options import EncodingOption
 from p2p_aios.cli.worker.options import parse_data
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE
@@ -31,6 +32,7 @@ def budget(
     delta: Annotated[
         float | None, typer.Option(help="δ for ε. Default: that of the worker's limit, or 1e-6.")
     ] = None,
+    encoding: EncodingOption = "",
     _json: JsonOption = False,
 ) -> None:
     """Show the ε that all updates so far have cost: for some data, or for a worker.
@@ -49,7 +51,7 @@ def budget(
         checked(check_delta)(delta)
     costs, limit = {}, None
     if data is not None:
-        account = find_account(current().home, checked(parse_data)(data))
+        account = find_account(current().home, checked(parse_data)(data), encoding)
         costs["data_epsilon"], limit = account.cost, account.limit
     if worker is not None:
         address = checked(parse_owner)(worker)

@@ -36,7 +36,7 @@ class FileSource:
         self.readers = readers
         # Other processes may have another working folder.
         self._path = path.absolute()
-        self._fingerprint = fingerprint(path)
+        self._fingerprint, self._encoding = fingerprint(path), options.encoding
         earlier = [column for table in known for column in table.columns]
         opened = open_parts(path, options, {column.name: column.kind for column in earlier})
         self._parts, self._file = opened.parts, opened.file
@@ -70,8 +70,9 @@ class FileSource:
 
     @property
     def state(self) -> str:
-        """A pump that began with merged labels must read its file again."""
-        return f"{self._fingerprint} with codes" if self._has_shared_labels else self._fingerprint
+        """A pump that began with merged labels or another encoding must read its file again."""
+        state = f"{self._fingerprint} in {self._encoding}" if self._encoding else self._fingerprint
+        return f"{state} with codes" if self._has_shared_labels else state
 
     @property
     def is_protected(self) -> bool:

@@ -24,7 +24,7 @@ def read_here(path, use):
 
 
 async def test_a_file_gives_the_rows_of_its_dataset(tmp_path, caplog):
-    path = save(tmp_path, CLINIC.encode("utf-16"), "Größe.csv")
+    path = save(tmp_path, CLINIC, "Größe.csv")
     check_rows(await load_data(DataOrigin(path, USE, ""), OWNER))
     assert "line 3: the table begins here" in caplog.text
     with pytest.raises(Invalid, match="data_too_large: 3 rows with 2 features"):

@@ -78,7 +78,7 @@ def test_a_configuration_is_refused_by_name(tmp_path, config, values, said):
         ("config.json", b'{"a": 1,}', "malformed.*config.json: it is not JSON"),
         ("tokenizer.json", None, "unsupported.*no tokenizer.json"),
         ("tokenizer.json", b"{}", "malformed.*no tokenizer"),
-        ("tokenizer_config.json", b"\xff\xfe{\0}\0", "malformed.*UTF-16"),
+        ("tokenizer_config.json", b"\xff\xfe{\0}\0", "malformed.*not UTF-8"),
         ("model.safetensors", None, "unsupported.*other formats can run code"),
         ("model.safetensors", b"", "malformed.*not complete"),
         ("model.safetensors", b"version https://git-lfs.example/v1\n", "malformed.*git lfs pull"),

@@ -55,8 +55,8 @@ def record_budgets() -> dict:
     }
 
 
-def show_budget(data: str | Path) -> dict:
-    return aios(f"worker budget --data {data}")
+def show_budget(data: str | Path, encoding: str = "") -> dict:
+    return aios(f"worker budget --data {data} --encoding={encoding}")
 
 
 def read_as_contributor(data: str | Path, reading=DEFAULT_OPTIONS) -> OwnRows:
