@@ -203,11 +203,7 @@ def _check_node(reach: NodeReach, chain: Hash | None) -> Iterator[Finding]:
     access = ClientAccess(reach.signer, ca_file=reach.ca_file)
     metrics = trio.run(read_metrics, place, reach.token, access) if status.work else ""
     yield from judge(status, place, now_s, is_growing=is_growing, metrics=metrics)
-    try:
-        yield judge_store(reach.ask_briefly(lambda client: client.blobs.retention()))
-    except Invalid:  # it has just told its status, but does not know this method
-        detail = "the node deletes a model within an hour after its task"
-        yield Finding("models", "warning", detail, "upgrade the node, and start it again")
+    yield judge_store(reach.ask_briefly(lambda client: client.blobs.retention()))
 
 
 def judge_store(retention: Retention) -> Finding:

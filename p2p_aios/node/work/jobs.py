@@ -49,7 +49,7 @@ async def _run_or_hand_back(tools: Tools, duty: JobDuty) -> Hash:
     if version < COMPUTE_5.version:
         return await _run(tools, duty, job)
     if job.order.payment < lowest_payment(job, duty.worker, price_min, tools.chain.params):
-        with suppress(Invalid):  # An older agent refuses, and works at any price as before.
+        with suppress(Invalid):  # If that is refused, it is better to work than to miss the job.
             return await _hand_back(tools, duty, DeclineReason.PRICE_TOO_LOW)
     try:
         return await _run(tools, duty, job)
