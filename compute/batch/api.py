@@ -33,7 +33,6 @@ from compute.batch.key_file import (
     unseal_key,
     write_key,
 )
-from compute.batch.legacy import ChosenModel, name_sealed_input
 from compute.batch.openai_files import ENDPOINTS, check_requests, compare_downloads, split_output
 from compute.batch.parts import EvenResults, RowResult
 from compute.batch.progress import counting_passes, following_passes, named_pass, tell_share

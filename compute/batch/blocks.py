@@ -13,7 +13,6 @@ from compute.batch.column_rows import ColumnRows
 ROW_BYTES_MAX: Final = 1 << 20
 GATHERED_ROWS: Final = 2048
 GATHERED_BYTES: Final = 4 << 20
-NEEDS_UPGRADE: Final = "a schema or tool calls need upgraded workers, or --local"
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 
 
@@ -21,11 +20,6 @@ _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 class RowError:
     code: str
     message: str
-
-    @property
-    def needs_upgrade(self) -> bool:
-        """Whether only the batch's version of answers stands in the row's way."""
-        return self.message == NEEDS_UPGRADE
 
 
 TOO_LARGE: Final = RowError("question_too_large", f"a row may have {ROW_BYTES_MAX >> 20} MiB")

@@ -56,13 +56,6 @@ class EmbeddingRequests:
     width: int
     reader: RequestReader
 
-    def choose_reader(self) -> RequestReader:
-        """Choose the oldest rules that read it rightly."""
-        for texts in self._list_inputs():
-            if len(texts) != 1 or _as_cell(texts[0]) not in (texts[0], ""):
-                return RequestReader.SECOND
-        return RequestReader.FIRST
-
     def choose_kept(self) -> tuple[str, ...]:
         """Let the output begin with the id, and with the index if ids would repeat.
 

@@ -67,9 +67,9 @@ def read_recorded_key(out: str | Path, record: JobRecord) -> JobKey:
 
 
 def seal_key(record: JobRecord, key: JobKey, rows_digest: bytes) -> JobRecord:
-    """Put the key into the record, for programs that know no key file.
+    """Put the key into the record, for the caller of a node's job, who gets no key file.
 
-    They take a record for harmless, so only somebody who knows all rows gets the key out.
+    A record passes for harmless, so only somebody who knows all rows gets the key out.
     rows_digest: as for `identify_batch`.
     """
     if not record.parts:

@@ -31,18 +31,16 @@ from compute.batch.column_rows import ColumnRows, copy_cells
 from compute.batch.kept import KeptCells, KeptReader
 from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
-from compute.batch.shard_files import JSON_ENDINGS, has_shards, list_shards
+from compute.batch.shard_files import has_shards
 from compute.batch.shards import list_row_folders, open_cells, require_columns
-from compute.batch.table_parts import BROKEN, has_broken_json, open_marked
+from compute.batch.table_parts import BROKEN
 from compute.exact.pixels import Pixels
 from compute.export.image_rows import FILE_COLUMN, ImageReader, ImageUse, find_paths, named_images
-from compute.features.api import TableColumns, is_read_by_type, naming_cell
+from compute.features.api import TableColumns, naming_cell
 from compute.features.cells import as_text
 from compute.images.formats import ReaderVersion
 from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
-from p2p_aios.tables.dataset import MANIFEST
-from p2p_aios.tables.formats import unpacked_name
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
@@ -223,26 +221,6 @@ class TableInput:
             why = f"name the column to {verb} with --text: {listed(names)}"
             raise Invalid("column_missing", why)
         return _find_columns(header, named or "text")[0]
-
-
-def has_types_to_keep(path: Path, options: ReadingOptions) -> bool:
-    """Tell whether `TablePurpose.reads_types` may change an output. Raises as `open_marked`."""
-    if has_shards(path):
-        for shard in list_shards(path).files:
-            ending = unpacked_name(shard.name).suffix.lower()
-            if ending in JSON_ENDINGS and not options.keep:
-                if has_broken_json(Path(shard.place), options.table):
-                    return True
-            elif ending not in (".csv", ".tsv"):
-                return True
-        return False
-    if path.is_dir():
-        return (path / MANIFEST).exists()
-    with open_marked(path, options.table, [], TablePurpose()) as table:
-        if table.is_written or options.keep:
-            return not table.is_written
-        first = next(table.read(), pa.table({}))
-    return any(map(is_read_by_type, first.schema.types)) or has_broken_json(path, options.table)
 
 
 def _encode_images(reader: ImageReader, encode: _EncodePixels, cells: Iterable[str]) -> _Asked:

@@ -3,7 +3,7 @@
 import json
 from codecs import BOM_UTF8
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -14,7 +14,6 @@ import pyarrow as pa
 
 from compute.batch.broken_texts import mark_broken_texts, mend_line, with_marks
 from compute.batch.progress import tell_share
-from p2p_aios.errors import AiosError
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.codebooks import merge_unknown
 from p2p_aios.tables.csv_format import CsvFormat
@@ -23,14 +22,12 @@ from p2p_aios.tables.json_format import JsonLines, spell_records
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.loading import load_cells, load_dataset, parse_json
-from p2p_aios.tables.merging import has_long_digits
 from p2p_aios.tables.names import default_name
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import ParquetParts
 from p2p_aios.tables.reader import TablePurpose
 from p2p_aios.tables.rows import (
-    LEFT_OUT_NOTE,
     check_total,
     describe_left_out,
     find_headers,
@@ -43,10 +40,6 @@ from p2p_aios.tables.unpacking import PlainFile
 BROKEN: Final = ""
 """An added column, which is true in broken rows. No column of a file has this name."""
 GAP_ROWS_MAX: Final = 1 << 16
-_SEARCHED_BYTES: Final = 1 << 18
-"""A piece of this size stays in the processor's cache."""
-_LONG_DIGITS: Final = 16
-"""A power of two, as `_has_long_run` needs."""
 _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 """Each with the places of its broken rows, which are empty."""
 
@@ -119,37 +112,6 @@ def open_marked(
             yield table(lambda: iter([(whole, [])]), cells.is_written)
 
 
-def needs_keeping_apart(path: Path, options: TableOptions) -> bool:
-    """Tell whether release 0.13.1 may give other rows. Raises as `load_table`."""
-    old, new = list[str](), list[str]()
-    with open_marked(path, options, new, TablePurpose()) as table:
-        if _may_have_long_digits(path, options) and any(map(has_long_digits, table.read())):
-            return True
-    new = [note for note in new if not note.endswith(LEFT_OUT_NOTE)]
-    if not new:  # Shared labels and a row of units get a note.
-        return False
-    with open_marked(path, options, old, TablePurpose(keeps_apart=False)):
-        return old != new
-
-
-def _may_have_long_digits(path: Path, options: TableOptions) -> bool:
-    """Searching the bytes of a CSV file takes a tenth of the time of parsing it."""
-    with open_plain(path, options) as (file, form):
-        starts, length = range(0, file.size, _SEARCHED_BYTES), _SEARCHED_BYTES + _LONG_DIGITS
-        pieces = (file.read(start, start + length) for start in starts)
-        return form != "csv" or any(map(_has_long_run, pieces))
-
-
-def _has_long_run(data: bytes) -> bool:
-    """Tell whether `_LONG_DIGITS` digits follow one another. Each step doubles the runs."""
-    octets = np.frombuffer(data, np.uint8)
-    begins_run, length = (octets >= ord("0")) & (octets <= ord("9")), 1
-    while length < _LONG_DIGITS:
-        begins_run = begins_run[:-length] & begins_run[length:]
-        length *= 2
-    return bool(begins_run.any())
-
-
 def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:
     """A stray quote stays a fault of the file: after it, nobody knows where rows begin."""
     form = records.form
@@ -189,17 +151,6 @@ def _read_json(
         marked = next(_typed_rows(path, options, iter([(part, broken)])))
         yield with_marks(marked, keys) if any(keys) else marked
         tell_share(end / max(1, records.end))
-
-
-def has_broken_json(path: Path, options: TableOptions) -> bool:
-    """Tell whether a file of JSON has a text that is no Unicode. Reading it tells other faults."""
-    with suppress(AiosError, OSError), open_plain(path, options) as (file, form):
-        if form == "jsonl":
-            records = open_json(file, options, [])
-            pieces = (records.read(start, end) for start, end in records.ranges())
-            suspects = (piece for piece in pieces if b"\\ud" in piece.lower())
-            return any(mend_line(line)[1] for piece in suspects for line in piece.splitlines())
-    return False
 
 
 def mark_typed(

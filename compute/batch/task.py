@@ -6,7 +6,6 @@ honest worker would lose its bond for a difference.
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
@@ -22,11 +21,9 @@ from compute.batch.blocks import Questions
 from compute.batch.columns import ResultColumns, is_result, passes
 from compute.batch.entries import rebuild_row
 from compute.batch.parts import EvenResults, RowResult
-from compute.batch.reading import TableInput, has_types_to_keep
+from compute.batch.reading import TableInput
 from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.sequences import join_pieces
-from compute.batch.shard_files import has_shards
-from compute.batch.table_parts import needs_keeping_apart
 from compute.batch.writing import AnsweredBlocks, TableOutput, WrittenOutput
 from compute.engines import find_task
 from compute.images.formats import ReaderVersion
@@ -59,10 +56,6 @@ class RowTask(ABC):
     """By which rules images are read. None: the newest that this machine has."""
     request_reader: RequestReader = RequestReader.THIRD
 
-    older_versions: ClassVar[tuple[int, ...]] = ()
-    """In which a buyer orders it if no worker has a newer one, ascending."""
-    older_difference: ClassVar[str] = "whose results may differ"
-    """What the buyer is then told about the older engine."""
     suffixes: ClassVar[tuple[str, ...]] = (".parquet", ".csv", ".jsonl")
 
     @abstractmethod
@@ -135,13 +128,6 @@ class RowTask(ABC):
         """Tell whether a part may have so many rows."""
         return self.model.takes_rows(count)
 
-    def with_oldest_rules(self, _path: Path, _options: ReadingOptions, /) -> Self:
-        """Choose the oldest version and readers that give the same output for this input.
-
-        Then older programs can run and verify the batch.
-        """
-        return self
-
     def fitted_to(self, _path: Path, options: ReadingOptions, /) -> Self:
         """Give its model the settings that follow from this input, always the same ones.
 
@@ -184,15 +170,6 @@ class RowTask(ABC):
         engine = EngineId(f"{self.name}/{model.format}", self.version, model.version)
         mib = count_brought_mib(model.format, model.blobs)
         return EngineSpec(engine, model.settings, model.cids, model.base, mib)
-
-    @property
-    def fallbacks(self) -> list[Self]:
-        """The versions in which it can be ordered, from the oldest to its own."""
-        older = [replace(self, version=n) for n in self.older_versions if n < self.version]
-        tasks, oldest = [*older, self], self.model.oldest_version
-        if oldest is not None and oldest < self.model.version:
-            tasks.insert(0, replace(tasks[0], model=replace(self.model, version=oldest)))
-        return tasks
 
     @property
     def blobs(self) -> tuple[bytes, ...]:
@@ -285,20 +262,6 @@ class TableTask(RowTask):
 
     def rebuild_result(self, entry: Any, suffix: str) -> RowResult:
         return rebuild_row(entry, suffix)
-
-    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
-        if self.needs_types(path, options):
-            return replace(self, request_reader=RequestReader.THIRD)
-        with suppress(Invalid):  # It is an image, or reading its rows tells what is wrong.
-            if has_shards(path) or (path.is_file() and needs_keeping_apart(path, options.table)):
-                return replace(self, request_reader=RequestReader.SECOND)
-        return replace(self, request_reader=RequestReader.FIRST)
-
-    def needs_types(self, path: Path, options: ReadingOptions, /) -> bool:
-        """Tell whether release 0.14.0 may give another output, since it loses a type."""
-        with suppress(Invalid):  # As in `with_oldest_rules`.
-            return has_types_to_keep(path, options)
-        return False
 
     @property
     def reads_types(self) -> bool:

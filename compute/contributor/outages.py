@@ -56,7 +56,8 @@ class OutageReporter:
                     await report_return(self._agent, client, listed, is_start=True)
                     self._is_paused = False
                     self._tell("Ray is up, so this worker takes work again")
-                elif await report_pause(self._agent, client, listed):
+                else:
+                    await report_pause(self._agent, client, listed)
                     self._tell("the chain gives this worker no jobs until its Ray is up")
             except (Invalid, Unavailable) as fault:
                 self._tell(f"cannot tell the chain whether Ray is up: {fault}; trying again")

@@ -18,7 +18,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.chapter import Chapter
 from p2p_aios.ledger.compute.audits import COVER
-from p2p_aios.ledger.compute.chapter import COMPUTE_2, COMPUTE_4, COMPUTE_5
+from p2p_aios.ledger.compute.chapter import COMPUTE_5
 from p2p_aios.ledger.compute.confidential.records import CONFIDENTIAL_WORKERS
 from p2p_aios.ledger.compute.presence import MISS_AVOIDED_BLOCKS
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
@@ -32,7 +32,7 @@ from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
 from p2p_aios.ledger.studies.queries import GetStudySite, get_site
 from p2p_aios.ledger.studies.records import SITE_PRESENCES
 from p2p_aios.node.work.worker_duties import choose_listing
-from p2p_aios.sdk.chapters import follows_chapter, require_chapter
+from p2p_aios.sdk.chapters import ADOPTING, follows_chapter, require_newest
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import (
@@ -65,9 +65,9 @@ DISPLACED: Final = (
     "its bond in an audit (see `aios worker status`); to get a new place, start it again, perhaps "
     "with a higher --bond"
 )
-PRICE_IGNORED: Final = (
-    "--min-price has no effect yet: until this chain adopts version 5 of compute, a worker cannot "
-    "hand work back, and calculates it at any price"
+UNCHANGED: Final = (
+    "this worker keeps its last registration, and has no lowest price, until the chain adopts "
+    f"version {COMPUTE_5.version} of compute. {ADOPTING}"
 )
 
 log = logging.getLogger(__name__)
@@ -107,7 +107,7 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
     """Register the agent, and return the locked bond. Tries again if the node does not answer.
 
     Raises Invalid if the chain will never accept this registration: `unknown_home`,
-    `unknown_validator`, `fee_over_limit`, …
+    `unknown_validator`, `unknown_action`, `fee_over_limit`, …
     """
     told = ""
     while True:
@@ -128,6 +128,14 @@ async def try_register(
     """One attempt of `register`. Also raises the errors after which that tries again."""
     home = offer.home or await _home_of(client)
     listed = await find_place(agent, client)
+    if listed is None:
+        await require_newest(client, "a new worker", "compute")
+    elif not await _follows(client, COMPUTE_5):
+        # It must still run, because its bond may depend on open work.
+        if is_start:
+            log.warning(UNCHANGED)
+        await report_return(agent, client, listed, is_start=is_start)
+        return listed.bond
     if offer.bond is not None:
         bond = offer.bond
     elif listed is not None:
@@ -135,17 +143,11 @@ async def try_register(
     else:
         bond = (await client.params()).worker_bond_min
     action = agent.offer(home, offer.choose_capacity(bond), bond, offer.speed)
-    if await _takes_protection(client):
-        action = replace(action, protection=agent.protection, bases=offer.bases)
+    action = replace(action, protection=agent.protection, bases=offer.bases)
     if JobKind.BATCH in agent.kinds:
-        await require_chapter(client, COMPUTE_2.name, 3, "--allow-batch")
         action = replace(action, batches=offer.batches)
-    models = _name_models(action)
-    if any(base.names_gguf for base in models) and not await _follows(client, COMPUTE_5):
-        models = tuple(base for base in models if not base.names_gguf)
-    if (models or offer.machines) and await _follows(client, COMPUTE_4):
+    if (models := _name_models(action)) or offer.machines:
         action = replace(action, models=models, machines=offer.machines, cores=offer.cores)
-    action = await _state_arithmetic(client, action)
     action = await _state_terms(agent, client, action, offer.price_min)
     if listed is None:
         await _require_ready(agent, client, bond)
@@ -153,24 +155,16 @@ async def try_register(
         await _submit(agent, client, action)
     else:
         await report_return(agent, client, listed, is_start=is_start)
-    if is_start and action.price_min != offer.price_min:
-        log.warning(PRICE_IGNORED)
     return bond
-
-
-async def _state_arithmetic(client: Client, offer: RegisterWorker) -> RegisterWorker:
-    """Add the version of the exact pass, if its work depends on it and the chain takes it."""
-    is_used = offer.bases is not None or JobKind.BATCH in offer.kinds
-    if is_used and offer.arithmetic != transformer.VERSION and await _follows(client, COMPUTE_4):
-        return replace(offer, arithmetic=transformer.VERSION)
-    return offer
 
 
 async def _state_terms(
     agent: Agent, client: Client, offer: RegisterWorker, price_min: Amount
 ) -> RegisterWorker:
-    """Add its engines, price and contact, if it takes batches and the chain has these rules."""
-    if JobKind.BATCH not in offer.kinds or not await _follows(client, COMPUTE_5):
+    """Add its version of the exact pass. For batches, also add its engines, price and contact."""
+    if offer.bases is not None or JobKind.BATCH in offer.kinds:
+        offer = replace(offer, arithmetic=transformer.VERSION)
+    if JobKind.BATCH not in offer.kinds:
         return offer
     contact = await _find_contact(agent, client)
     listing = choose_listing(agent.engines, agent.pool.brought_mib)
@@ -204,8 +198,7 @@ async def report_return(
     account = await client.account(agent.address)
     if listed.absent_since is None:
         # After a quick restart, the report of its stop may still wait for a block.
-        is_waiting = is_start and account.next_nonce > account.nonce
-        is_due = is_waiting and await _follows(client, COMPUTE_4)
+        is_due = is_start and account.next_nonce > account.nonce
     elif listed.condition is WorkerCondition.MISSED:
         is_due = is_start or account.height >= listed.absent_since + MISS_AVOIDED_BLOCKS
     else:
@@ -219,13 +212,10 @@ async def report_return(
         log.warning("cannot tell the chain that this worker is back: %s", fault)
 
 
-async def report_pause(agent: Agent, client: Client, listed: WorkerView) -> bool:
-    """Have the chain take it for stopped, while its process runs. False if its rules cannot."""
+async def report_pause(agent: Agent, client: Client, listed: WorkerView) -> None:
+    """Have the chain take it for stopped, while its process runs."""
     if listed.condition is not WorkerCondition.STOPPED:
-        if not await _follows(client, COMPUTE_4):
-            return False
         await _submit(agent, client, ReportWorker(is_running=False))
-    return True
 
 
 async def report_stop(agent: Agent, client: Client) -> None:
@@ -236,9 +226,8 @@ async def report_stop(agent: Agent, client: Client) -> None:
     outcome = "the chain was not told, and notices it at the next deadline"
     with trio.CancelScope(deadline=trio.current_time() + STOPPING_S, shield=True):
         try:
-            if await _follows(client, COMPUTE_4):
-                await _send(agent, client, ReportWorker(is_running=False))
-                outcome = "the chain is told, and its bond stays locked until `aios worker retire`"
+            await _send(agent, client, ReportWorker(is_running=False))
+            outcome = "the chain is told, and its bond stays locked until `aios worker retire`"
         except (AiosError, OSError) as fault:
             log.debug("the chain was not told of the stop: %s", fault)
             if isinstance(fault, Invalid) and fault.has(Trait.ABSENT):
@@ -290,10 +279,10 @@ async def watch_place(
                 log.warning(DISPLACED)
                 return
             offer = _offer_of(listed)
-            if listed.protection is None and await _takes_protection(client):
-                offer = replace(offer, protection=agent.protection, bases=bases)
-            offer = await _state_arithmetic(client, offer)
-            offer = await _state_terms(agent, client, offer, price_min)
+            if await _follows(client, COMPUTE_5):
+                if listed.protection is None:
+                    offer = replace(offer, protection=agent.protection, bases=bases)
+                offer = await _state_terms(agent, client, offer, price_min)
             if not _is_same(listed, offer):
                 await _submit(agent, client, offer)
                 log.info(
@@ -318,11 +307,6 @@ async def withdraw_studies(agent: Agent, client: Client) -> None:
     except AiosError as error:
         if not error.has(Trait.ABSENT):
             log.warning("cannot check or withdraw an offer of studies: %s", error)
-
-
-async def _takes_protection(client: Client) -> bool:
-    """Whether the chain follows rules with which a worker can state its least protection."""
-    return await _follows(client, COMPUTE_2)
 
 
 async def _follows(client: Client, chapter: Chapter) -> bool:

@@ -19,7 +19,6 @@ from compute.batch.api import (
     KEY_SUFFIX,
     RECORD_SUFFIX,
     BatchSources,
-    ChosenModel,
     JobRecord,
     ReadingOptions,
     RowTask,
@@ -35,7 +34,6 @@ from compute.planning.api import refuse_overwriting
 from compute.sdk.buying.batch import FileBatch as FileBatch
 from compute.sdk.buying.batch import OnBatchRows as OnBatchRows
 from compute.sdk.buying.batch import read_last_run
-from compute.sdk.buying.batch import require_batches as require_batches
 from compute.sdk.buying.cancelling import Cancellation, cancel_job, stop_batch
 from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.confidential.terms import ConfidentialQuote as ConfidentialQuote
@@ -55,9 +53,7 @@ from compute.sdk.buying.output import name_taken
 from compute.sdk.buying.prices import BatchTerms, OnOrder, approve_all
 from compute.sdk.buying.quotes import BatchQuote as BatchQuote
 from compute.sdk.buying.rows import RowSpool
-from compute.sdk.buying.versions import (
-    choose_rules,
-)
+from compute.sdk.buying.versions import choose_readers
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.progress import OnStep, quietly
@@ -89,19 +85,19 @@ def open_batch(
     *,
     overwrite: bool = False,
     on_progress: OnStep = quietly,
-    chosen: ChosenModel | RowTask | None = None,
+    chosen: RowTask | None = None,
 ) -> Iterator[FileBatch]:
     """Get the model, and lock the output. source, out: files, or s3://BUCKET/KEY.
 
     task: as `aios job run` names it. source: also a folder, or several files, as one table.
-    chosen: that of an earlier batch with this task and model, which is then not read again.
+    chosen: this task with its model, from `choose_model`, which is then not read again.
     Raises Invalid: `output_is_input`, `file_exists`; and as `choose_model` and `check_output`.
     """
 
     @cache
     def open_task() -> RowTask:
         if chosen is not None:
-            return chosen.task if isinstance(chosen, ChosenModel) else chosen
+            return chosen
         name = task.name.lower() if isinstance(task, BatchTask) else task
         return choose_model(name, model, on_progress)
 
@@ -127,7 +123,7 @@ def open_batch(
             hint = "a model for images has a preprocessor_config.json beside it"
             raise Invalid("pretrained_misfit", f"{why}; {hint}")
         with counting_passes("checking the input", on_progress):
-            own = choose_rules(own, journal, file, given).fitted_to(file, given)
+            own = choose_readers(own, journal).fitted_to(file, given)
             options = own.complete_options(file, given)
         check_output(out, own, options)
         record = JobRecord(
@@ -160,7 +156,7 @@ async def cancel_batch(
     Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`; Unavailable(`account_busy`);
     and as `Client.send`.
     """
-    stopped = await stop_batch(client, key, out, approve)
+    stopped = await stop_batch(client, key, out)
     if not (stopped.is_confidential and stopped.jobs and timeout_s):
         return await stopped.await_end(client, timeout_s)
     notes = [] if notes is None else notes

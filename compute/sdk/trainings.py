@@ -73,7 +73,7 @@ from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.progress import ProgressListener, ignore_progress
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.datasets.training import check_training_data
 from p2p_aios.tables.s3 import is_s3, local_copy
@@ -220,7 +220,6 @@ class FileTraining:
         and unless `price_only`, which fixes nothing, `max_cost_exceeded` and `funds_insufficient`.
         """
         self._quoted, self._choices = None, terms.confidential
-        await require_trainings(client)
         (chain, _), tariff = await client.chain(), await read_tariff(client)
         terms.check(tariff.params)
         if terms.confidential:
@@ -303,22 +302,20 @@ class FileTraining:
         self._confidential = None
         await self._find_trials(client, key.address, terms)
         workers = await self._write_orders(client, key, terms, tariff)
-        unordered = payment = fees = cancel_fees = 0
+        unordered = payment = fees = 0
         for trial in self._trials:
             if trial.order is not None:
                 parts = trial.parts - trial.paid_parts
                 unordered += parts
                 payment += parts * TRAINING_SEATS * trial.order.payment
-                is_counted = self._find_sent(trial) is not None
-                fees += tariff.cancel_fee + (0 if is_counted else tariff.fee(trial.order))
-            elif trial.is_open:
-                cancel_fees += tariff.cancel_fee
+                if self._find_sent(trial) is None:
+                    fees += tariff.fee(trial.order)
         inputs = [trial.work.blobs for trial in self._trials if trial.order]
         blobs = {cid: self.plan.blobs[cid] for cids in inputs for cid in cids}
         forecast = await check_uploads(client, tariff.params, blobs, self._warn, inputs)
         spent = count_spent(self.cost())
         if not price_only:
-            require_within(terms.max_cost, spent, payment + fees + cancel_fees, "the training")
+            require_within(terms.max_cost, spent, payment + fees, "the training")
             await require_funds(client, key.address, payment + fees, "training")
         is_private = (await client.read(list_members, NoParameters())).is_private
         readers = "can read and keep the rows with their labels, and the model."
@@ -439,6 +436,7 @@ class FileTraining:
         ]
         if not due:
             return 0
+        await require_newest(client, "a training", "compute")
         await check_training_data(client, key, self._source, terms.data, self.notes.append)
         base, payments = due[0].work.base, []
         workers = await find_trainers(client, base, str(self.plan.options.base or ""))
@@ -480,8 +478,3 @@ class FileTraining:
 
 def _list_ids(plan: FitPlan, account: Address, terms: TrainingTerms) -> list[Hash]:
     return [training_id(account, trial.work, terms.attempt) for trial in plan.trials]
-
-
-async def require_trainings(client: Client) -> None:
-    """Refuse a chain that has no trainings. Raises Invalid(`unknown_action`)."""
-    await require_chapter(client, "compute", 4, "a training")

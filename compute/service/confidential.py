@@ -1,16 +1,13 @@
 """Reads the parameter `confidential`, and tells a caller who can read its rows."""
 
 import json
-from contextlib import suppress
-from pathlib import Path
 from typing import Any, Final
 
-from compute.batch.api import name_sealed_input, read_record
 from compute.sdk.batches import Confidentiality
 from compute.service.trainings import name_options
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.errors import Invalid
-from p2p_aios.types.node_jobs import OUTPUT, JsonValue
+from p2p_aios.types.node_jobs import JsonValue
 
 NAMED_WORKERS_MAX: Final = 1024
 NOT_SECRET: Final = (
@@ -84,10 +81,3 @@ def describe_readers(choice: JsonValue | None, *, is_training: bool = False) -> 
         told.append(f"in a dispute, validators read {shown}")
     told.append("all of these get the model too")
     return "; ".join(told)
-
-
-def link_sealed_input(folder: Path) -> None:
-    """Let AIOS 0.13.1 on the node's machine find the input under the name in the record."""
-    if (record := read_record(folder / OUTPUT)).sealed_key:
-        with suppress(OSError):  # It exists, or else --input helps.
-            Path(name_sealed_input(record)).symlink_to(Path(record.input).name)

@@ -22,7 +22,6 @@ from compute.service.book import BookedJob, JobBook, SavedRows
 from compute.service.confidential import (
     HOW_TO_BE_PUBLIC,
     OPERATOR_READS,
-    link_sealed_input,
     read_choice,
 )
 from compute.service.faults import describe_fault, reword
@@ -81,7 +80,6 @@ _OUTDATED: Final = (
     "only a finished job has a result",
 )
 """Words of the notes that are wrong once the rows are saved. AIOS 0.13.1 wrote the last."""
-_UNOFFERED: Final = ("no_worker", "unknown_action")
 _T = TypeVar("_T")
 
 
@@ -179,8 +177,7 @@ class ServedJob:
         with ExitStack() as stack:
             batch: FileBatch = await trio.to_thread.run_sync(stack.enter_context, opening)
             batch.on_step, batch.input_bytes_max = step, spool_bytes_max
-            # `aios verify job` of 0.13.1 must still check the jobs that its node would have taken.
-            batch.allows_columns, batch.seals_key = self._is_large, True
+            batch.seals_key = True
             batch.may_bring = False  # No caller may have the operator's folders published.
             yield batch
 
@@ -250,9 +247,7 @@ class ServedJob:
         self.phase.tell("writing the output")
         await trio.to_thread.run_sync(index_output, self._folder)
         self._tell(*batch.notes)
-        if terms.confidential:
-            await trio.to_thread.run_sync(link_sealed_input, self._folder)
-        elif summary.unaudited_parts:
+        if summary.unaudited_parts and not terms.confidential:
             self._tell(
                 f"{summary.unaudited_parts:,} of {summary.parts:,} parts were paid without a "
                 "verdict of the validators; `aios verify job --all` checks them"
@@ -266,17 +261,13 @@ class ServedJob:
     async def _quote_batch(self, batch: FileBatch, terms: BatchTerms) -> BatchQuote:
         """Price it, and keep room on the disk for its results."""
         means, job = self._means, self._job
-        ask = partial(batch.quote, means.client, means.key.address, terms, price_only=job.is_quote)
-        quote = await ask()
-        has_grown = quote.rows > SMALL_ROWS_MAX or batch.sent_bytes > SMALL_BYTES_MAX
-        if has_grown and not batch.allows_columns:
-            batch.allows_columns = True
-            quote = await ask()
+        quote = await batch.quote(means.client, means.key.address, terms, price_only=job.is_quote)
         self._tell(*batch.notes)
         if job.state is NodeJobState.PREPARING:
             self._book.note(self._id, quote=self._show_quote(quote))
             more = batch.sent_bytes + RESULT_RATIO * batch.result_bytes + LINE_BYTES * quote.rows
-            claim = partial(means.disk.claim, self._folder, more, is_certain=has_grown)
+            is_large = quote.rows > SMALL_ROWS_MAX or batch.sent_bytes > SMALL_BYTES_MAX
+            claim = partial(means.disk.claim, self._folder, more, is_certain=is_large)
             await trio.to_thread.run_sync(claim)
         return quote
 
@@ -374,7 +365,7 @@ class ServedJob:
         client, key, notes = self._means.client, self._means.key, list[str]()
         try:
             if training_journal_place(self._folder / MODEL).exists():
-                # Its quote has set these fees aside.
+                # Its quote has set the fees for its confidential parts aside.
                 ended = await cancel_training(client, key, self._folder / MODEL, notes=notes)
             elif journal_place(self._folder / OUTPUT).exists():
                 out = self._folder / OUTPUT
@@ -383,7 +374,7 @@ class ServedJob:
                 return 0
             self._tell(*notes)
         except (Invalid, Unavailable) as fault:
-            # Such as no room for the fee. Each part still ends by itself.
+            # Such as no room for a fee. Each part still ends by itself.
             self._tell(f"cancelling had to wait: {fault.message}")
             return None
         if ended.paid and not ended.locked:
@@ -438,7 +429,6 @@ class ServedJob:
                 with suppress(Invalid):  # With a record, it can be verified.
                     terms = replace(self._terms, max_cost=None)
                     await batch.run(client, self._means.key, terms, approve=_refuse_orders)
-                    await trio.to_thread.run_sync(link_sealed_input, self._folder)
         await trio.to_thread.run_sync(index_output, self._folder)
         return SavedRows(missing_rows, tuple(ranges), batch.task.version, batch.task.request_reader)
 
@@ -450,7 +440,7 @@ class ServedJob:
 
     def _fault(self, error: Exception) -> JobFault:
         fault = describe_fault(error, self._folder)
-        if self._job.confidential and fault.code in _UNOFFERED:
+        if self._job.confidential and fault.code == "no_worker":
             return replace(
                 fault, message=reword(f"{fault.message}; {HOW_TO_BE_PUBLIC}", self._folder)
             )

@@ -28,7 +28,7 @@ from p2p_aios.types.node_jobs import (
 
 SMALL_ROWS_MAX: Final = 100_000
 SMALL_BYTES_MAX: Final = 64 << 20
-"""AIOS 0.13.1 took jobs up to these sizes. No larger file is ever held in memory."""
+"""A job beyond these sizes counts as large. No larger file is ever held in memory."""
 PAGE_BYTES: Final = 2 << 20
 ROW_BYTES_MAX: Final = 8 << 20
 """What a `JsonValue` holds."""

@@ -17,7 +17,7 @@ import pyarrow.parquet as pq
 
 from compute.batch.api import ReadingOptions, RowTask, TableTask, choose_model
 from compute.export.image_rows import FILE_COLUMN
-from compute.sdk.batches import BatchTerms, FileBatch, cancel_batch, open_batch, require_batches
+from compute.sdk.batches import BatchTerms, FileBatch, cancel_batch, open_batch
 from compute.sdk.buying.confidential.advice import describe_readers
 from compute.sdk.buying.journal import full_name
 from compute.sdk.buying.prices import count_spent
@@ -92,7 +92,7 @@ def run_batch(request: BatchRequest) -> Any:
     with open_call(wishes) as call:
         model, options = _read_options(request)
         # Local runs have nothing to go on with, so equal ones need not wait for each other.
-        buyer = call.identify_buyer(require_batches) or secrets.token_bytes()
+        buyer = call.identify_buyer() or secrets.token_bytes()
         task = choose_model(request.task, model, call.show)
         source = _open_source(call, request, task, options, buyer)
         out = source.out

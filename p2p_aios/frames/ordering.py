@@ -79,11 +79,10 @@ class PythonCall:
 
         return run_blocking(work)[0]
 
-    def identify_buyer(self, check: Callable[[Client], Awaitable[None]]) -> bytes:
-        """Check the network before any long work, and name it with the account."""
+    def identify_buyer(self) -> bytes:
+        """Reach the network before any long work, and name it with the account."""
 
         async def identify(client: Client) -> bytes:
-            await check(client)
             return (await client.chain())[0] + self.access.key.address
 
         return b"" if self.wishes.local else self.ask(identify)

@@ -19,7 +19,6 @@ from compute.sdk.trainings import (
     TrainingTerms,
     cancel_training,
     open_training,
-    require_trainings,
 )
 from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError, Invalid
@@ -59,7 +58,7 @@ def run_training(
     with open_call(wishes) as call:
         _terms(wishes)  # Unfit ones are refused before the rows are read.
         fit = _read_options(options, wishes)
-        buyer = call.identify_buyer(require_trainings)
+        buyer = call.identify_buyer()
         folder, source, copied = _open_source(call, rows, fit, buyer)
         named = os.path.expanduser(out or folder / "model")
         place = Path(named).absolute()

@@ -5,7 +5,7 @@ from typing import Annotated
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.lazy_dataclass import dataclass
-from p2p_aios.types.batches import PART_ROWS_MAX, BatchArguments
+from p2p_aios.types.batches import PART_ROWS_MAX
 from p2p_aios.types.compute import DeclineReason, JobId, JobKind
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
@@ -55,17 +55,6 @@ class JobRepeated(WorkAnswer, tag=16):
     output: Cid
     trail: Hash
     """As in `ReportOutput`."""
-
-
-@dataclass(frozen=True, slots=True)
-class CheckPart(WorkRequest, tag=18, since=3):
-    """`AuditPart` as AIOS 0.13 sends it."""
-
-    part: BatchArguments
-    output: Cid
-    seed: Hash | None
-    bases: AllowedBases
-    time_s: Annotated[int, Range(0, 2**32)]
 
 
 @dataclass(frozen=True, slots=True)

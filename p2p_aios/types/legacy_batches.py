@@ -1,6 +1,6 @@
 """Translates between engines and the `BatchModel` of AIOS 0.13. No later engine is added here.
 
-Work that those programs can do keeps their form, so that they can run and verify it.
+Stored blocks, records and unfinished batches have that form.
 """
 
 from typing import Final

@@ -1,6 +1,7 @@
 """Batches with trees and with a fine-tuned encoder: in S3, and on a private network."""
 
 import json
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -79,7 +80,9 @@ def test_predictions_are_those_of_model_predict_whatever_the_neighbours(run, nam
     lines = [line.rpartition(",")[0] for line in Path(out).read_text().splitlines()]
     assert lines == run("model", "predict", name, f"{name}.csv").out.splitlines()
     chosen = choose_model("predict", name)
-    check_part(State(batch_world(0).state), part_order(released_model(chosen.fallbacks[0].spec)))
+    check_part(
+        State(batch_world(0).state), part_order(released_model(replace(chosen, version=2).spec))
+    )
     empty = dict.fromkeys(feature.name for feature in chosen.model.trained.features.features)
     results_of(chosen, [empty | {column: cell} for column in empty for cell in CELLS])
 

@@ -195,7 +195,7 @@ def test_an_unfinished_batch_goes_on_by_its_rules(facts, version):
         for fact in facts.items():
             journal.note_fact(*fact)
     with open_batch("predict", "photos", "model", "out.csv") as batch:
-        assert batch.chosen.reader == version
+        assert batch.task.image_reader == version
 
 
 def test_a_score_names_a_class_without_a_usable_image(run, names):

@@ -11,6 +11,7 @@ from compute.batch.api import (
     JobRecord,
     ReadingOptions,
     RecordedPart,
+    RequestReader,
     choose_model,
     identify_batch,
     write_record,
@@ -64,7 +65,7 @@ def make_batch(out, node=None, task="embed", *, is_faked=False):
         export(folder)
         pq.write_table(TEST[:4], "in")
         options = ReadingOptions(positive="basic", threshold="0.2")
-    chosen = choose_model(task, folder).with_oldest_rules(Path("in"), options)
+    chosen = replace(choose_model(task, folder), version=3, request_reader=RequestReader.FIRST)
     fakes = {2: RowResult(bytes(chosen.value_bytes))} if is_faked else {}
     questions, results, _ = run_file("in", out, chosen, options, fakes)
     record = JobRecord(chosen.spec, str(folder), "in", options)

@@ -57,8 +57,6 @@ def test_only_the_codec_encodes_parts():
 
 
 def test_the_entries_fit_their_code():
-    for task in TASKS.values():
-        assert max(load_code(task.code).older_versions, default=0) < task.version
     assert FORMATS["trained"].version == transformer.VERSION
     extended = FORMATS["transformers"].version, FORMATS["folder"].version, FORMATS["gguf"].version
     assert extended == (*2 * [transformer.EXTENDED_VERSION], transformer.EXTENDED_GGUF_VERSION)

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import astuple
+from dataclasses import astuple, replace
 from functools import partial
 from pathlib import Path
 
@@ -14,9 +14,9 @@ import pyarrow.parquet
 import pytest
 import trio
 
-from compute.batch.api import RequestReader, read_record
-from compute.batch.embedding_requests import EmbeddingRequests
+from compute.batch.api import RequestReader, choose_model, read_record
 from compute.contributor.standalone.performing import DutyPerformer
+from compute.engines import TASKS
 from compute.sdk.batches import BatchTask, BatchTerms, open_batch
 from compute.sdk.buying.core import fetching
 from p2p_aios.errors import Invalid, Unavailable
@@ -64,7 +64,7 @@ def test_each_task_gives_the_bytes_of_a_local_run(net, aios, worker, command, ou
     assert (summary["rows"], summary["bad_rows"], summary["cut_texts"]) == counts
     assert summary["workers"] == [worker.name]
     aios("verify", "job", out, "--all")
-    assert (read_record(out).spec.engine.task_version == 4) == (command is ACT)
+    assert read_record(out).spec.engine.task_version == TASKS[command[2]].version
     job = read_record(out).parts[0].job.hex()
     assert summary["unaudited_parts"] == bool(aios("job", "show", job)["code"])
     assert aios("job", "wait", job)["kind"] == "batch"
@@ -211,8 +211,9 @@ def test_a_batch_keeps_the_rules_by_which_it_has_read_its_requests(aios, reader,
     Path("lists.jsonl").write_bytes(request("a", input=" a\n") + request("b", input=["b", "c"]))
     out = f"lists-{reader}.csv"
     line = ("job", "run", "embed", "lists.jsonl", "--model", "encoder", "-o", out, "--yes")
+    task = replace(choose_model("embed", "encoder"), request_reader=RequestReader(reader))
     with pytest.MonkeyPatch.context() as patch, interrupted(lambda part: part.signed):
-        patch.setattr(EmbeddingRequests, "choose_reader", lambda _: RequestReader(reader))
+        patch.setattr("compute.sdk.batches.choose_model", lambda *_: task)
         refusal(aios, *line)
     summary = aios(*line)
     assert (summary["rows"], summary["bad_rows"]) == counts
@@ -249,7 +250,7 @@ def test_batches_of_one_key_run_at_once_and_each_order_is_approved(net):
 
     with ExitStack() as stack:
         for name in "klmn":
-            chosen = batches[0].chosen if batches else None
+            chosen = batches[0].task if batches else None
             opening = open_batch(
                 BatchTask.PREDICT, "new.csv", "model", f"{name}.csv", chosen=chosen
             )

@@ -131,25 +131,39 @@ def test_a_false_size_is_handed_back_without_harm(net, aios, flags):
         assert (offer.bond, offer.condition.name) == (bond, "READY")
 
 
-def test_workers_of_version_1_run_all_but_rows_that_it_misreads(net, aios):
+def test_workers_of_version_1_get_only_the_models_that_need_no_more(net, aios):
     save(CODES, "codes.onnx")
     save(FLAGS, "flags.onnx")
     Path("odd.csv").write_text("code,flag\n,true\n")
-    Path("plain.csv").write_text("flag\nTrue\n")
     engines = tuple(replace(it, format_version=1) if it.is_brought else it for it in list_engines())
     with (
         patch("compute.engines.list_engines", lambda: engines),
         net.working(batches=accepting(1)),
     ):
-        for rows, name, result in ("odd", "codes", [0, 0]), ("plain", "flags", [0, 1]):
-            job = "predict", f"{rows}.csv", f"{name}.onnx"
-            Purchase(net, f"{name}.csv", job).finish(BatchTerms())
-            values = Path(f"{name}.csv").read_text().splitlines()[1].split(",")[:2]
-            assert [*map(float, values)] == result
+        Purchase(net, "codes.csv", ("predict", "odd.csv", "codes.onnx")).finish(BatchTerms())
+        values = Path("codes.csv").read_text().splitlines()[1].split(",")[:2]
+        assert [*map(float, values)] == [0, 0]
         before, command = account(net), ("job", "run", "predict", "odd.csv", "--model")
         error = refusal(aios, *command, "flags.onnx", "-o", "refused.csv", "--yes")
         assert "do not list the engine predict/onnx 4.2" in error
+        assert "must install AIOS" in error
         assert account(net).balance == before.balance
+
+
+def test_a_batch_that_has_begun_in_version_1_is_not_bought_again(net):
+    """AIOS 0.15.0 chose that version if it made the same rows."""
+    save(FLAGS, "begun.onnx")
+    Path("plain.csv").write_text("flag\nTrue\n")
+    purchase = Purchase(net, "begun.csv", ("predict", "plain.csv", "begun.onnx"))
+    task = choose_model("predict", "begun.onnx")
+    first = replace(task, model=task.model.with_fields(version=1))
+    with net.working(batches=accepting(1)):
+        purchase.run(BatchTerms(), chosen=first)
+        spent, output = purchase.spent, Path(purchase.out).read_bytes()
+        Path(purchase.out).unlink()
+        purchase.run(BatchTerms())
+    assert (purchase.spent, Path(purchase.out).read_bytes()) == (spent, output)
+    assert purchase.has_told("keeps the engine predict/onnx 4.1")
 
 
 @pytest.mark.parametrize(
@@ -166,7 +180,6 @@ def test_a_batch_of_an_uncorrected_model_is_not_bought_again_but_warns(net, name
         purchase.run(BatchTerms())
     assert (purchase.spent, Path(purchase.out).read_bytes()) == (spent, output)
     assert purchase.has_told("began with AIOS 0.14")
-    assert not purchase.has_told("exact pass")
 
 
 def test_python_finds_the_open_batch_of_an_uncorrected_model(net, capsys):

@@ -4,7 +4,6 @@ import json
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
@@ -12,7 +11,6 @@ from compute.sdk.batches import BatchTerms, cancel_batch, cancel_job, open_batch
 from compute.sdk.trainings import FitOptions, TrainingTerms, cancel_training, open_training
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.units import format_amount
 from tests.jobs.buying import account, alice, ask, patch_buyer, wait_until
@@ -27,19 +25,10 @@ class Stopped(Exception):
     """The buyer's program ends."""
 
 
-@pytest.fixture(scope="module", params=[4, 5])
-def version(request):
-    """Of the chapter `compute`."""
-    return request.param
-
-
 @pytest.fixture(scope="module")
-def net(tmp_path_factory, version):
+def net(tmp_path_factory):
     write_inputs(root := tmp_path_factory.mktemp("costs"))
-    editions = tuple(
-        replace(e, version=version) if e.chapter == "compute" else e for e in FIRST_EDITIONS
-    )
-    with patch("testnet.folder.creation.FIRST_EDITIONS", editions), job_network(root) as network:
+    with job_network(root) as network:
         yield network
 
 
@@ -130,7 +119,7 @@ def test_a_repeat_stops_at_the_bound_and_a_higher_one_goes_on(net, monkeypatch):
 
 
 @pytest.mark.parametrize("parts", [3, 4])
-def test_a_cancelled_batch_costs_no_more_and_keeps_its_paid_rows(net, worker, version, parts):
+def test_a_cancelled_batch_costs_no_more_and_keeps_its_paid_rows(net, worker, parts):
     out, terms, before = f"c{parts}.jsonl", BatchTerms(part_rows=120 // parts), account(net)
     quoted = quote(net, out, terms)
     with worker.paused():
@@ -141,8 +130,8 @@ def test_a_cancelled_batch_costs_no_more_and_keeps_its_paid_rows(net, worker, ve
         with reopen_batch(out) as batch:
             assert ask(net, batch.save_finished) is None
     ended, after = cancel(net, cancel_batch, out), account(net)
-    assert after.nonce - ordered.nonce == (3 if version == 5 else parts - 3)
-    assert (after.balance == ordered.balance) == (version == 5 or parts == 3)
+    assert after.nonce - ordered.nonce == 3
+    assert after.balance == ordered.balance
     assert before.balance - after.balance == ended.paid + ended.fees <= quoted.payment + quoted.fees
     saved = save_finished(net, out)
     assert saved.missing == (() if parts == 3 else ((91, 120),))
@@ -153,7 +142,7 @@ def test_a_cancelled_batch_costs_no_more_and_keeps_its_paid_rows(net, worker, ve
     assert not Path(saved.out).exists()
 
 
-def test_a_single_job_pays_no_fee_in_vain(net, worker, version):
+def test_a_single_job_is_cancelled_without_a_fee(net, worker):
     with worker.paused():
         leave_parts(net, worker, "d.jsonl", BatchTerms(), 1)
         before, (held,) = account(net), worker.record.parts
@@ -161,7 +150,7 @@ def test_a_single_job_pays_no_fee_in_vain(net, worker, version):
     assert cancel(net, cancel_job, held).paid
     assert account(net).balance == before.balance
     ended = cancel(net, cancel_job, net.act(alice(net), order := part_order()))
-    assert (ended.returned, ended.fees > 0) == (order.payment, version == 4)
+    assert (ended.returned, ended.fees) == (order.payment, 0)
 
 
 def test_a_training_keeps_its_bound_and_is_cancelled_at_no_cost(net, worker):

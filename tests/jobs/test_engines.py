@@ -39,7 +39,7 @@ def last_row(out):
     ("task", "model", "engine", "column"),
     [
         ("extremes", "encoder", "extremes/transformers 1.2", "lowest"),
-        ("embed", "tex.letters", "embed/letters 2.1", "embedding"),
+        ("embed", "tex.letters", "embed/letters 5.1", "embedding"),
         ("extremes", "tex.letters", "extremes/letters 1.1", "highest"),
     ],
 )

@@ -1,6 +1,5 @@
 """Confidential jobs that a node pays, also for programs that know nothing of them."""
 
-import json
 from pathlib import Path
 
 import openai
@@ -13,19 +12,12 @@ from tests.compute.export.training import TEST
 from tests.jobs.buying import ask, wait_until
 from tests.jobs.json_caller import API_KEY, EMBEDDING, configure
 from tests.live import openai_batches as api
-from tests.releases.old_program import share_release
 
 pytestmark = pytest.mark.slow
-OLD_COMMANDS = """
-import json, sys
-from p2p_aios.cli.main import main
-for words in json.loads(sys.argv[1]):
-    print("status", main(["--json", "verify", "job", *words]))
-"""
 
 
 def download(node, id):
-    """Fetch the files that AIOS 0.13.1 knows. Returns the arguments that verify them."""
+    """Fetch the files of a job. Returns the arguments that verify them."""
     (folder := Path(f"job-{id}")).mkdir()
     for name in JOB_FILES:
         (folder / name).write_bytes(node.http.get(f"/job/{id}/{name}").raise_for_status().content)
@@ -71,9 +63,7 @@ def test_a_blob_that_the_chain_needs_stays(node):
 
 
 @pytest.mark.usefixtures("table_model")
-def test_the_three_files_verify_today_and_with_the_release(
-    node, net, aios, worker, tmp_path_factory
-):
+def test_the_three_files_verify(node, net, aios, worker):
     aios("model", "import", "model", "--name", "table")
     ids = [
         node.start(rows=["a", "b"]),
@@ -98,11 +88,6 @@ def test_the_three_files_verify_today_and_with_the_release(
     assert "other rows" in str(aios.run("verify", "job", right[0][0], *changed[1:]))
     Path(changed[0]).write_bytes(Path(right[0][0]).read_bytes())
     assert aios.run("verify", "job", *changed)[0] == 1
-
-    release = share_release("381bba5", tmp_path_factory)
-    printed = release.run("-c", OLD_COMMANDS, json.dumps([*right, changed]))
-    statuses = [line[-1] for line in printed.splitlines() if line.startswith("status")]
-    assert statuses == ["0"] * len(right) + ["1"], printed
 
 
 def test_the_choice_outlasts_a_change_of_the_setting(node, net, aios, worker):

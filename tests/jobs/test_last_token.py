@@ -12,7 +12,7 @@ from safetensors.numpy import load_file, save_file
 from tokenizers import Tokenizer, processors
 
 from compute.answers.skills import canonical
-from compute.batch.api import ReadingOptions, choose_model
+from compute.batch.api import choose_model
 from compute.batch.calculating import answer_rows
 from compute.contributor.api import BatchConsent
 from compute.engines import list_engines
@@ -90,7 +90,7 @@ def test_only_upgraded_workers_get_it_and_give_the_same(net, aios):
 
 
 def test_no_released_form_has_this_pooling():
-    task = choose_model("embed", "bare").with_oldest_rules(Path("texts.csv"), ReadingOptions())
+    task = choose_model("embed", "bare")
     spec = replace(task.spec, engine=replace(task.spec.engine, task_version=2))
     assert model_of(spec) is None
     with pytest.raises(Invalid, match="needs version 5"):
@@ -115,8 +115,6 @@ def test_a_hub_embeds_and_keeps_the_chats_of_a_whole_decoder(aios, hub):
             out = succeed(aios.run, "verify", "answer", "answer.json", "--model", name)
             assert "last of at most" in out
             assert "to the bit" in out
-        refused = http.post("v1/embeddings", json=body, headers={"aios-answers": "4"})
-    assert "update AIOS" in refused.json()["error"]["message"]
 
 
 def test_other_uses_are_refused_by_name(tmp_path):

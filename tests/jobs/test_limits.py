@@ -14,7 +14,7 @@ import trio
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.sdk.batches import BatchTerms, open_batch
 from compute.sdk.buying import limits, pacing
-from compute.sdk.buying.core import fetching, public, state, step, trials
+from compute.sdk.buying.core import fetching, pricing, public, state, step, trials
 from compute.sdk.buying.journal import cancel_request, journal_place
 from compute.sdk.buying.outcomes import FULL_QUEUE
 from p2p_aios.errors import Invalid, Unavailable
@@ -24,7 +24,7 @@ from p2p_aios.ledger.compute.trainings import orders as trial_orders
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX
 from p2p_aios.rpc.guests import uploads
-from p2p_aios.sdk import Client, transport
+from p2p_aios.sdk import Client
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.sdk.light import LightClient
 from p2p_aios.types import retention
@@ -57,18 +57,16 @@ class Buyer:
     def quote(self):
         return self._call(lambda batch, client, key: batch.quote(client, key.address, TERMS))
 
-    def run(self, look=lambda: None, allows_columns=True, **options):
+    def run(self, look=lambda: None, **options):
         """look: is called after each look at the parts."""
 
         def on_rows(done, _total):
             self.done = done
             look()
 
-        def run(batch, client, key):
-            batch.allows_columns = allows_columns
-            return batch.run(client, key, TERMS, on_rows, **options)
-
-        return self._call(run)
+        return self._call(
+            lambda batch, client, key: batch.run(client, key, TERMS, on_rows, **options)
+        )
 
     def finish(self, look=lambda: None, **options):
         """Run, and check that all is paid once, and that the output is right."""
@@ -147,10 +145,7 @@ def test_a_batch_waits_for_its_quota_and_uploads_nothing_in_vain(buyer, limit, r
     assert summary.fees <= quote.fees
 
 
-@pytest.mark.parametrize("schema", [4, 5])
-def test_a_waiting_batch_says_how_long_collects_and_is_cancelled(
-    net, buyer, limit, refused, monkeypatch, schema
-):
+def test_a_waiting_batch_says_how_long_collects_and_is_cancelled(net, buyer, limit, refused):
     def cancel():
         if buyer.done == 45 and buyer.waits_for("192 KiB an hour; the remaining 192 KiB take"):
             cancel_request(journal_place(buyer.out), alice(net).address).touch()
@@ -160,19 +155,10 @@ def test_a_waiting_batch_says_how_long_collects_and_is_cancelled(
             net.parts.chain.blobs.put(blob)
     limit(account_bytes_per_hour=THREE_BLOBS)
     assert buyer.quote().quota_wait_s == 3600
-    with monkeypatch.context() as patch:
-        patch.setattr(transport, "SCHEMA_QUERY", f"?schema={schema}")
-        with pytest.raises(Invalid, match="job_cancelled"):
-            buyer.run(cancel)
-    assert refused == (["upload_quota_used"] if schema == 4 else [])
+    with pytest.raises(Invalid, match="job_cancelled"):
+        buyer.run(cancel)
+    assert refused == []
     assert 3600 - WAIT_S_MAX < buyer.quote().quota_wait_s <= 3600
-
-
-def test_a_node_that_tells_no_quota_refuses_at_most_one_upload(buyer, limit, refused, monkeypatch):
-    monkeypatch.setattr(transport, "SCHEMA_QUERY", "?schema=4")
-    limit(hour_s=4, account_bytes_per_hour=THREE_BLOBS)
-    buyer.finish()
-    assert refused in ([], ["upload_quota_used"])
 
 
 @pytest.mark.parametrize("hourly", [0, UPLOAD_BYTES_MIN - 1])
@@ -293,18 +279,20 @@ def test_open_parts_are_collected_before_a_refusal_ends_the_run(buyer):
 
 
 @pytest.mark.parametrize("in_columns", [True, False])
-def test_lost_rows_are_uploaded_in_the_layout_of_their_order(net, buyer, in_columns):
+def test_lost_rows_are_uploaded_in_the_layout_of_their_order(net, buyer, in_columns, monkeypatch):
     def is_signed(part):
         signed.append(part)
         return True
 
     signed, quote = [], buyer.quote()
+    monkeypatch.setattr(pricing, "takes_columns", lambda *_: in_columns)
     with interrupted(is_signed), pytest.raises(KeyboardInterrupt):
-        buyer.run(allows_columns=in_columns)
+        buyer.run()
     order = signed[0].read_signed().action
     assert part_of(order).in_columns is in_columns
     assert net.parts.chain.blobs.remove(order.inputs[0])
-    summary = buyer.finish(allows_columns=not in_columns)
+    monkeypatch.setattr(pricing, "takes_columns", lambda *_: not in_columns)
+    summary = buyer.finish()
     assert net.read(read_job, signed[0].job).receipt
     assert (summary.paid, summary.fees <= quote.fees) == (quote.payment, True)
 

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from unittest.mock import patch
@@ -10,7 +11,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.formats.trained.predicting import TrainedPredictTask
+from compute.batch.api import RequestReader, choose_model
 from compute.planning.training_job import plan_training
 from p2p_aios import jobs
 from tests.jobs.buying import account, interrupted
@@ -52,9 +53,10 @@ def test_an_open_batch_goes_on_as_it_began(net, capsys):
         model = jobs.train(ROWS, **LINEAR, local=True, out="ticks")
     NEW.to_parquet("begun.parquet")
     buy = partial(jobs.predict, "begun.parquet", model=model, keep="code", part_rows=2, max_cost=50)
+    untyped = replace(choose_model("predict", model.folder), request_reader=RequestReader.SECOND)
     before = account(net)
     with (
-        patch.object(TrainedPredictTask, "needs_types", return_value=False),
+        patch("p2p_aios.frames.batches.choose_model", return_value=untyped),
         interrupted(lambda part: part.is_fetched),
         pytest.raises(KeyboardInterrupt),
     ):
@@ -63,7 +65,7 @@ def test_an_open_batch_goes_on_as_it_began(net, capsys):
     assert account(net).nonce == before.nonce + 3
     assert result["code"].to_pylist() == [1.1, 2.5, None] * 2
     assert {*result["prediction"].to_pylist()} <= {"true", "false"}
-    advice = re.search(r"can lose their types.* delete (.*) when", capsys.readouterr().err)
+    advice = re.search(r"with which it has begun.* delete (.*) when", capsys.readouterr().err)
     Path(advice[1]).unlink()
     assert buy()["code"].to_pylist() == NEW.code.tolist()
 

@@ -15,20 +15,12 @@ from compute.batch.api import read_record
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.units import AIOS
 from tests.live.aios_here import AiosHere
-from tests.live.test_released_jobs import (
-    IN_ONE_PART,
-    ONLY_FOR_THE_GUEST,
-    guest,
-    share_unset,
-    variables_of,
-)
 from tests.releases.bought.members import buyer, read_account, working
 from tests.releases.bought.service import call, finish_job, read_rpc
 from tests.releases.bought.stored import NODE_CONFIG, read_output, unpacked
 from tests.releases.brought.orders import (
     ARCHIVE,
     BATCHES,
-    BROUGHT_MIB,
     CONFIDENTIAL,
     RELEASES,
     TYPED,
@@ -48,8 +40,6 @@ from tests.releases.studied.network import (
 
 pytestmark = pytest.mark.slow
 
-GRAPHS = ("forest.csv", "svm.jsonl", "padded.csv", "colours.csv")
-
 
 @pytest.fixture(scope="module", params=RELEASES)
 def release(request):
@@ -67,32 +57,6 @@ def said(release, tmp_path_factory):
         with running_node(), working("east"), working("west"):
             wait_for(lambda: all(part["check"] for part in call("job.list", schema=5)))
             yield said
-
-
-@pytest.fixture(scope="module")
-def old(release, tmp_path_factory):
-    return share_unset(release, tmp_path_factory)
-
-
-@pytest.fixture(scope="module")
-def old_buyer(old):
-    """Runs commands with the release. It has a home of its own, which today has not changed."""
-
-    def run(*lines: str) -> list[dict]:
-        where = {"AIOS_HOME": os.path.abspath("college"), **compiling(old)}
-        printed = old.run("-m", "tests.releases.any_day", *(f"--json {x}" for x in lines), **where)
-        return [json.loads(line) for line in printed.splitlines()]
-
-    aios(FOUNDER, "network invite college --role researcher -o college.invite")
-    run("init --invite college.invite")
-    for name in ("forest.csv", "folder.jsonl"):  # So that its worker finds the kernels compiled.
-        run(f"job run {BATCHES[name]} --local -o local/{name}")
-    return run
-
-
-def compiling(program) -> dict[str, str]:
-    """As `variables_of`, but with Numba, which graphs need."""
-    return variables_of(program) | {"NUMBA_DISABLE_JIT": "0"}
 
 
 def check_settled(id: str) -> dict:
@@ -180,34 +144,6 @@ def test_the_agent_answers_as_it_did_and_keeps_its_bond_in_disputes(said):
         _, printed, _ = disputer.run("--json", "agent", "dispute", file, "--yes")
         assert json.loads(printed.splitlines()[-1])["verdict"] == "dismissed"
     assert buyer("agent show forest")["bond"] == said["agent"]["bond"] == str(20 * AIOS)
-
-
-def test_a_buyer_of_the_release_buys_from_the_workers_of_today(old_buyer):
-    names = ("shards.parquet", "forest.csv", "folder.jsonl", *CONFIDENTIAL)
-    old_buyer(
-        *(f"job run {BATCHES[name]} {IN_ONE_PART} -o old/{name}" for name in names),
-        "verify job old/secret-forest.csv --all",
-        "verify answer answer.json --recompute",
-    )
-    for name in names:
-        assert read_output(f"old/{name}") == read_output(f"done/{name}")
-        check_settled(read_record(f"old/{name}").parts[0].job.hex())
-
-
-def test_a_worker_of_the_release_passes_the_audits_and_checks_of_today(old, old_buyer):
-    aios(FOUNDER, "network invite veteran --role worker -o veteran.invite")
-    with guest("veteran", compiling(old), brought_mib=BROUGHT_MIB) as address:
-        terms = f"{IN_ONE_PART} {ONLY_FOR_THE_GUEST}"
-        old_buyer(*(f"job run {BATCHES[name]} {terms} -o veterans/{name}" for name in GRAPHS))
-        named = ("secret.csv", "secret-folder.parquet")
-        for name in named:
-            buyer(f"job run {BATCHES[name]} {IN_ONE_PART} --worker {address} -o veterans/{name}")
-            buyer(f"job run {BATCHES[name]} --local -o today/{name}")
-    for name in (*GRAPHS, *named):
-        twin = "today" if name in named else "done"  # The buyer's program writes the kept columns.
-        assert read_output(f"veterans/{name}") == read_output(f"{twin}/{name}")
-        (part,) = read_record(f"veterans/{name}").parts
-        assert check_settled(part.job.hex())["worker"] == address
 
 
 def test_the_chain_replays():

@@ -1,20 +1,16 @@
-"""The jobs that a release has left open go on today, and its workers and buyers still take part.
+"""The jobs that a release has left open go on today.
 
 Today's node and two of today's workers run in the folders of `tests.releases.bought.stored`. The
 tests share them, and pass in any order. Each open job has a twin that the release has finished, so
 its result and its price are known.
 """
 
-import os
 import shutil
-from contextlib import ExitStack, contextmanager
-from dataclasses import replace
+from contextlib import contextmanager
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
-from compute.batch.api import read_record
 from p2p_aios.codec.cid import format_cid
 from tests.releases.bought.members import (
     WALLET,
@@ -25,7 +21,7 @@ from tests.releases.bought.members import (
     train,
     working,
 )
-from tests.releases.bought.orders import BATCHES, IN_THREE_PARTS, PEOPLE, SEARCH, TRAININGS
+from tests.releases.bought.orders import BATCHES, IN_THREE_PARTS, SEARCH, TRAININGS
 from tests.releases.bought.service import (
     call,
     call_api,
@@ -36,7 +32,6 @@ from tests.releases.bought.service import (
     request,
 )
 from tests.releases.bought.stored import INVITATION, NODE_CONFIG, RELEASES, read_output, unpacked
-from tests.releases.old_program import share_release
 from tests.releases.packing import missing
 from tests.releases.studied.network import (
     FOUNDER,
@@ -49,15 +44,10 @@ from tests.releases.studied.network import (
 
 pytestmark = pytest.mark.slow
 
-WITHOUT_ENGINES = "381bba5"
-EACH_TASK = ("predictions.csv", "vectors.parquet", "scores.csv", "calls.jsonl")
 IN_ONE_PART = "--part-rows 6 --window 1200 --yes"
-TRAIN = f"job run train {PEOPLE} --label grade --hidden 4 --epochs 1"
 GUEST_BOND = 3200
-ONLY_FOR_THE_GUEST, FOR_THE_GUEST_AND_EAST = "--price 10000", "--price 10"
-"""The prices of a batch and of a training that no other bonds cover."""
-RELEASED_SOURCES = os.environ.get("AIOS_RELEASES", "")
-"""While the network runs, no variable of AIOS is set."""
+ONLY_FOR_THE_GUEST = "--price 10000"
+"""The price of a batch that no other bond covers."""
 
 
 @pytest.fixture(scope="module", params=RELEASES)
@@ -79,8 +69,9 @@ def said(release, tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def old(release, tmp_path_factory):
-    """The released program, after the chain has adopted all chapters that are newer."""
+def adopted(said):
+    """The chain has adopted all chapters that are newer, as new work needs."""
+    del said
 
     def read_epoch() -> int:
         return call("node.status")["epoch"]
@@ -89,29 +80,12 @@ def old(release, tmp_path_factory):
     if aios(FOUNDER, f"chapter upgrade --epoch {epoch}"):
         wait_for(lambda: read_epoch() >= epoch)
     wait_for(has_engines)
-    return share_unset(release, tmp_path_factory)
-
-
-def share_unset(release: str, tmp_path_factory):
-    """As `share_release`, while no variable of AIOS is set."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("AIOS_RELEASES", RELEASED_SOURCES)
-        return share_release(release, tmp_path_factory)
 
 
 def has_engines() -> bool:
     """Whether the validator and one of today's workers have listed theirs, without a restart."""
     offers = call("batch.offers", schema=5)
     return bool(offers["engines"]) and any(own["engines"] for own in offers["workers"])
-
-
-def variables_of(program) -> dict[str, str]:
-    """They start a release with the network's clock.
-
-    Without Numba it takes its reference kernels, which give the same bits and need no compiling.
-    """
-    folders = os.path.abspath("clock"), program.variables["PYTHONPATH"]
-    return {"PYTHONPATH": os.pathsep.join(folders), "NUMBA_DISABLE_JIT": "1"}
 
 
 @contextmanager
@@ -123,13 +97,11 @@ def sending(transactions: int):
 
 
 @contextmanager
-def guest(name: str, variables: dict[str, str], **bases):
+def guest(name: str):
     """A further worker, by its address. It says when it stops, so no later job waits for it."""
-    accept_invitation(name, GUEST_BOND, **bases)
+    accept_invitation(name, GUEST_BOND)
     address = read_account(name)["address"]
-    with ExitStack() as stack:
-        with patch.dict(os.environ, variables):
-            process = stack.enter_context(working(name))
+    with working(name) as process:
         try:
             yield address
         finally:
@@ -143,17 +115,6 @@ def buy_from(address: str, name: str) -> None:
     summary = buyer(f"job run {BATCHES[name]} {IN_ONE_PART} {ONLY_FOR_THE_GUEST} -o {out}")
     assert (summary["workers"], summary["audited_parts"], summary["struck"]) == ([address], 1, [])
     assert read_output(out) == read_output(f"done/{name}")
-
-
-def buy_engine_parts(out: str) -> dict:
-    """Buy five parts that the workers of 0.13.1 cannot decode."""
-    summary = buyer(f"job run {BATCHES['calls.jsonl']} --part-rows 1 --window 1200 --yes -o {out}")
-    record = read_record(out)
-    assert (record.spec.engine.task_version, summary["audited_parts"]) == (4, 5)
-    for part in record.parts:
-        job = call("job.get", schema=5, id=part.job.hex())
-        assert not any(job[field] for field in ("missed", "declined", "struck"))
-    return summary
 
 
 def check_twin_model(folder: str, twin: str) -> None:
@@ -264,55 +225,10 @@ def test_the_service_orders_nothing_twice(said):
     assert read_account(WALLET)["next_nonce"] == said["wallet"]["nonce"]
 
 
+@pytest.mark.usefixtures("adopted")
 def test_the_invitation_lets_a_worker_join():
-    with guest(INVITATION.stem, {}) as address:
+    with guest(INVITATION.stem) as address:
         buy_from(address, "predictions.csv")
-
-
-def test_a_worker_of_the_release_runs_batches_and_trains_beside_one_of_today(release, old):
-    aios(FOUNDER, "network invite veteran --role worker -o veteran.invite")
-    with guest("veteran", variables_of(old)) as address:
-        for name in (*EACH_TASK[:-1], "answers.jsonl"):
-            buy_from(address, name)
-        if release == WITHOUT_ENGINES:
-            # As if no worker had the wider grammars.
-            choice = "compute.sdk.buying.versions.choose_offered"
-            with patch(choice, lambda task, *_: replace(task, version=3)):
-                buy_from(address, "calls.jsonl")
-            assert address not in buy_engine_parts("beside.jsonl")["workers"]
-        else:
-            buy_from(address, "calls.jsonl")
-        summary = buyer(f"{TRAIN} {FOR_THE_GUEST_AND_EAST} --yes -o mixed")
-    assert set(summary["workers"]) == {address, read_account("east")["address"]}
-    assert summary["state"] == buyer(f"{TRAIN} --local -o alone")["state"]
-
-
-def test_a_buyer_of_the_release_buys_from_the_workers_of_today(said, old):
-    """It has a home of its own, because today's program may have changed that of the other.
-
-    With the checkpoint of its invitation, it proves what it reads.
-    """
-    aios(FOUNDER, "network invite college --role researcher -o college.invite")
-    buyer(f"job run {BATCHES['vectors.parquet']} {IN_ONE_PART} -o plain.parquet")
-    buy_engine_parts("wider.jsonl")
-    lines = [
-        "init --invite college.invite",
-        *(f"job run {BATCHES[name]} {IN_ONE_PART} -o old/{name}" for name in EACH_TASK),
-        "verify job old/predictions.csv --all",
-        f"{SEARCH} -o old/search",
-        "verify model old/search",
-        f"job show {said['open_parts'][0]['id']}",
-        f"job wait {said['open_trainings'][0]['id']}",
-        "verify job plain.parquet --all",
-        f"job show {read_record('wider.jsonl').parts[0].job.hex()}",
-        "job list --closed",
-        "worker list",
-    ]
-    home = os.path.abspath("college")
-    old.run("-m", "tests.releases.any_day", *lines, AIOS_HOME=home, **variables_of(old))
-    for name in EACH_TASK:
-        assert read_output(f"old/{name}") == read_output(f"done/{name}")
-    check_twin_model("old/search", "done/search")
 
 
 def test_the_chain_replays():

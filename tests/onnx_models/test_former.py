@@ -1,15 +1,12 @@
 """What AIOS 0.14.0 has made of a file keeps its id and its results, beside the corrected model."""
 
-from pathlib import Path
-
 import pytest
 from tokenizers import Tokenizer, models
 
 from compute.answers.api import ModelUse, claimed_base, open_claimed, open_model
 from compute.answers.skills import TOKENS
-from compute.batch.api import ReadingOptions, choose_model
 from p2p_aios.types.pretrained import PretrainedBase
-from tests.onnx_models.applying import CLASSIFIER, save, table
+from tests.onnx_models.applying import CLASSIFIER, save
 from tests.onnx_models.applying import here as here
 from tests.onnx_models.test_originals import ask
 
@@ -61,11 +58,3 @@ def test_a_receipt_keeps_the_padding_of_its_version():
     both = open_released(PADDED), open_model("model.onnx", ModelUse())
     tokens = [model.list_skills()[0].tokenize({"text": "a"})[TOKENS] for model in both]
     assert tokens == [{"input_ids": [2, 0, 0]}, {"input_ids": [2, 1, 1]}]
-
-
-def test_a_batch_needs_version_2_only_for_rows_that_version_1_misreads():
-    save(FLAGS)
-    task = choose_model("predict", "model.onnx")
-    for cell, version in ("true", 2), ("True", 1), ("TRUE", 2):
-        task = task.with_oldest_rules(Path(table("flag", "False", cell)), ReadingOptions())
-        assert {own.spec.engine.format_version for own in task.fallbacks} == {version}

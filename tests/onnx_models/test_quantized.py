@@ -3,7 +3,6 @@
 import re
 from contextlib import closing
 from dataclasses import replace
-from pathlib import Path
 
 import numpy as np
 import onnxruntime
@@ -14,7 +13,7 @@ from compute.answers.api import ModelUse, load_spec, open_model
 from compute.batch.api import ReadingOptions, choose_model, read_blocks
 from compute.batch.calculating import make_task
 from p2p_aios.errors import Invalid
-from tests.onnx_models.applying import fit, save, table
+from tests.onnx_models.applying import fit, save
 from tests.onnx_models.applying import here as here
 
 ADVISED = ["MatMul", "Conv"]
@@ -50,7 +49,7 @@ def test_a_quantized_cnn_gives_what_the_runtime_gives(cnn, options):
 def test_only_version_2_runs_integer_convolutions(cnn):
     quantize_dynamic(cnn, "model.onnx")
     task = fit(source := cnn.with_suffix(".input.csv"))
-    assert {own.spec.engine.format_version for own in task.fallbacks} == {2}
+    assert task.spec.engine.format_version == 2
     rows = next(iter(read_blocks(source, task, ReadingOptions()))).questions
     with closing(load_spec(task.spec, task.blobs, None)) as model:
         results = [*make_task("predict", task.version, model).answer(rows)]
@@ -76,9 +75,8 @@ def test_the_refusal_of_a_quantized_lstm_names_the_remedy(cnn):
     assert fit(lstm.with_suffix(".input.csv")).spec.engine.format_version == 1
 
 
-def test_rows_that_version_1_reads_alike_do_not_lower_the_version_of_the_graph():
+def test_a_graph_of_version_2_has_no_former_model():
     save(FLAGGED)
     task = choose_model("predict", "model.onnx")
-    task = task.with_oldest_rules(Path(table("flag", "False", "True")), ReadingOptions())
-    assert {own.spec.engine.format_version for own in task.fallbacks} == {2}
+    assert task.spec.engine.format_version == 2
     assert task.model.find_former() is None

@@ -1,13 +1,14 @@
-"""Validators with the released program audit jobs. So jobs must not know what is newer."""
+"""No chapter activates the arguments of a job, so jobs must refuse all that is newer."""
 
-import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
+from compute.jobs import run_job
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -21,28 +22,12 @@ from p2p_aios.types.compute import (
     TrainArguments,
 )
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective, RecipeTerms, TrainingPlan
-from tests.releases.old_program import TODAY, Program
 
 CLASSIFIER = ModelSpec(ModelKind.LOGISTIC, (3, 1))
 REGRESSOR = ModelSpec(ModelKind.LINEAR, (3, 1), objective=Objective.REGRESSION)
 RECIPE = ModelSpec(ModelKind.RECIPE, (3, 2), size=4, recipe=RecipeTerms(cid_of(b""), 4, True))
 MODEL = write_parameters(np.arange(4, dtype=np.int32))
 CLASSES, NUMBERS = (write_shard(make_shard(np.ones((1, 3)), np.array([y]))) for y in (1, 0.5))
-RUN = """
-import json, sys
-from types import SimpleNamespace
-from compute.jobs import run_job
-from p2p_aios.errors import Invalid
-from p2p_aios.types.compute import JobKind
-
-for kind, *blobs in json.loads(sys.argv[1]):
-    arguments, *inputs = map(bytes.fromhex, blobs)
-    try:
-        job = SimpleNamespace(kind=JobKind(kind), arguments=arguments)
-        print(run_job(job, inputs, trainer=object()).blob.hex())
-    except Invalid as fault:
-        print(fault.code)
-"""
 
 
 def evaluation(model: ModelSpec) -> bytes:
@@ -70,17 +55,15 @@ def jobs() -> list[tuple[str, JobKind, list[bytes]]]:
     ]
 
 
-def outcomes(program: Program) -> list[str]:
-    listed = [[kind, *(blob.hex() for blob in blobs)] for _, kind, blobs in jobs()]
-    return program.run("-c", RUN, json.dumps(listed)).split()
+def run(kind: JobKind, arguments: bytes, *inputs: bytes) -> str:
+    try:
+        return run_job(SimpleNamespace(kind=kind, arguments=arguments), inputs, object()).blob.hex()
+    except Invalid as fault:
+        return fault.code
 
 
 def test_a_job_with_newer_arguments_fails() -> None:
-    assert outcomes(TODAY) == [outcome for outcome, _, _ in jobs()]
-
-
-def test_the_release_fails_in_the_same_way(released: Program) -> None:
-    assert outcomes(released) == [outcome for outcome, _, _ in jobs()]
+    assert [run(kind, *blobs) for _, kind, blobs in jobs()] == [outcome for outcome, _, _ in jobs()]
 
 
 def test_a_client_refuses_it_before_anybody_pays() -> None:

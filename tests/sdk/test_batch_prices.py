@@ -20,7 +20,7 @@ from compute.sdk.buying.core.pricing import write_order
 from compute.sdk.buying.core.step import step
 from compute.sdk.buying.division import divide_rows
 from compute.sdk.buying.journal import PartEntry, open_part_journal
-from compute.sdk.buying.offers import asked_price, explain_engine
+from compute.sdk.buying.offers import asked_price
 from compute.sdk.buying.parts import PartOrders
 from compute.sdk.buying.prices import BatchTerms, JobTariff
 from compute.sdk.buying.quotes import price_parts
@@ -30,14 +30,13 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.audits import AUDITS
 from p2p_aios.ledger.compute.parts import part_of
-from p2p_aios.ledger.compute.queries import BatchOffers, GetOffers, get_offers, view_job
+from p2p_aios.ledger.compute.queries import GetOffers, get_offers, view_job
 from p2p_aios.ledger.compute.records import JobDecline
 from p2p_aios.ledger.signing import choose_terms, sign_action
 from p2p_aios.ledger.state import State
 from p2p_aios.params import MAINNET
 from p2p_aios.types.batches import BatchModel, BatchTask
 from p2p_aios.types.compute import DeclineReason, JobKind, SubmitJob, WorkerCondition
-from p2p_aios.types.engines import EngineId
 from p2p_aios.types.legacy_batches import spec_of
 from p2p_aios.types.pretrained import AcceptedBases, EmbeddingRule, Pooling
 from p2p_aios.types.transaction import SALT_MAX
@@ -63,12 +62,12 @@ def spooled(task, rows, block_rows=256):
 
 
 @contextmanager
-def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
+def planned(folder, rows, terms, capacity=BATCH_CAPACITY):
     """A chain with one worker of the default bond, the batch's orders, and the offers."""
-    editions = tuple(
-        replace(e, version=version) if e.chapter == "compute" else e for e in FIRST_EDITIONS
+    world, offer = (
+        World(REAL, chapters=FIRST_EDITIONS),
+        batch_offer(capacity, AcceptedBases((BASE.id,))),
     )
-    world, offer = World(REAL, chapters=editions), batch_offer(capacity, AcceptedBases((BASE.id,)))
     world.do((WORKERS[0], replace(offer, bond=REAL.worker_bond_min)))
     model = TransformersModel(
         settings=SPEC.settings, base=ENCODER, format="transformers", embedding=MODEL.embedding
@@ -78,7 +77,9 @@ def planned(folder, version, rows, terms, capacity=BATCH_CAPACITY):
     texts = [json.dumps({"text": "word " * 11}).encode()] * rows
     with spooled(chosen, texts) as spool, open_part_journal(folder / "parts") as journal:
         journal.begin(ZERO_HASH, divide_rows(spool, (), terms))
-        orders = PartOrders(None, JobTariff(REAL, editions), chosen, journal, terms, print, spool)
+        orders = PartOrders(
+            None, JobTariff(REAL, FIRST_EDITIONS), chosen, journal, terms, print, spool
+        )
         yield world, orders, get_offers.answer(world.state, REAL, GetOffers(ENCODER)).workers
 
 
@@ -104,14 +105,13 @@ def settle(world, tariff, order):
     return before[0] - world.balance(ALICE.address), world.balance(WORKERS[0].address) - before[1]
 
 
-@pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize(
     ("rows", "part_rows", "window"),
     [(1, None, None), (1000, None, None), (1000, 50, 600), (1000, 1, 1200), (1000, None, 1200)],
 )
-def test_all_fees_are_at_most_a_tenth_of_the_pay(tmp_path, version, rows, part_rows, window):
+def test_all_fees_are_at_most_a_tenth_of_the_pay(tmp_path, rows, part_rows, window):
     terms = BatchTerms(None, part_rows, window)
-    with planned(tmp_path, version, rows, terms) as (world, orders, offers):
+    with planned(tmp_path, rows, terms) as (world, orders, offers):
         order = write_order(orders.buyer, 0, offers)
     cost, gain = settle(world, orders.tariff, order)
     assert 0 < cost - gain <= order.payment // 10
@@ -123,7 +123,7 @@ def test_the_price_does_not_depend_on_the_number_of_workers(tmp_path, seed):
     chance, costs = Random(seed), set()
     terms = BatchTerms(chance.choice([None, None, AIOS // 10]))
     rows = [b"x" * chance.randint(1, 900) for _ in range(int(10 ** chance.uniform(0, 3)))]
-    with planned(tmp_path, 5, 1, terms) as (_, orders, (offer,)):
+    with planned(tmp_path, 1, terms) as (_, orders, (offer,)):
         base = replace(ENCODER, parameters=10 ** (5 + seed % 6))
         task = replace(orders.task, model=replace(orders.task.model, base=base))
         vars(task)["value_bytes"] = 4 * 384
@@ -139,7 +139,7 @@ def test_the_price_does_not_depend_on_the_number_of_workers(tmp_path, seed):
 
 def test_a_small_worker_makes_no_batch_dearer_and_can_take_its_parts(tmp_path):
     terms, prices = BatchTerms(), []
-    with planned(tmp_path, 5, 16_000, terms) as (_, orders, (offer,)):
+    with planned(tmp_path, 16_000, terms) as (_, orders, (offer,)):
         small, large = replace(offer, cores=1), replace(offer, cores=64, cover=9 * AIOS)
         for workers in [large], [large, replace(small, cover=AIOS // 10)], [large, small]:
             begin(orders, parts := divide_rows(orders.spool, workers, terms))
@@ -164,7 +164,7 @@ def test_a_quote_writes_few_orders_and_has_the_price_of_each(tmp_path, terms, co
     parts = [
         PartEntry(0, chance.randint(200, 300), chance.randint(4400, 5200)) for _ in range(16_000)
     ]
-    with planned(tmp_path, 5, 1, terms) as (_, orders, (offer,)):
+    with planned(tmp_path, 1, terms) as (_, orders, (offer,)):
         begin(orders, parts)
         workers = [replace(offer, cover=cover)]
         with patch.object(pricing, "write_order", wraps=write_order) as writing:
@@ -176,13 +176,13 @@ def test_a_quote_writes_few_orders_and_has_the_price_of_each(tmp_path, terms, co
 
 
 def test_the_default_pay_stays_within_a_thin_bond(tmp_path):
-    with planned(tmp_path, 4, 1000, BatchTerms(), capacity=64) as (world, orders, offers):
+    with planned(tmp_path, 1000, BatchTerms(), capacity=64) as (world, orders, offers):
         assert settle(world, orders.tariff, write_order(orders.buyer, 0, offers))[1] > 0
 
 
 @pytest.mark.parametrize(("price", "is_loss"), [("5", True), ("5.2", False)])
 def test_the_warning_comes_where_the_worker_loses(tmp_path, price, is_loss):
-    with planned(tmp_path, 4, 1, BatchTerms(parse_amount(price))) as (world, orders, offers):
+    with planned(tmp_path, 1, BatchTerms(parse_amount(price))) as (world, orders, offers):
         order = write_order(orders.buyer, 0, offers)
     assert (settle(world, orders.tariff, order)[1] < 0) is is_loss
     assert bool(orders.tariff.describe_loss(order.payment)) is is_loss
@@ -195,17 +195,16 @@ def test_a_single_job_pays_much_more_than_its_fees():
     assert tariff.fee(largest) + tariff.receipt_fee < payment // 30
 
 
-@pytest.mark.parametrize(("version", "avoided"), [(3, (SECOND,)), (4, ())])
-def test_an_order_avoids_the_silent_where_the_chain_does_not(tmp_path, version, avoided):
-    with planned(tmp_path, version, 1, BatchTerms()) as (_, orders, (ready,)):
+def test_an_order_leaves_it_to_the_chain_to_avoid_the_silent(tmp_path):
+    with planned(tmp_path, 1, BatchTerms()) as (_, orders, (ready,)):
         silent = replace(ready, address=SECOND, condition=WorkerCondition.SILENT)
-        assert part_of(write_order(orders.buyer, 0, [ready, silent])).avoided == avoided
+        assert part_of(write_order(orders.buyer, 0, [ready, silent])).avoided == ()
         assert part_of(write_order(orders.buyer, 0, [silent])).avoided == ()
 
 
 @pytest.mark.parametrize("capacity", [BATCH_CAPACITY, 64])
 def test_a_dear_stranger_does_not_change_the_default_order(tmp_path, capacity):
-    with planned(tmp_path, 5, 1000, BatchTerms(), capacity) as (_, orders, (usual,)):
+    with planned(tmp_path, 1000, BatchTerms(), capacity) as (_, orders, (usual,)):
         dear = replace(usual, address=SECOND, price_min=AIOS, cover=9 * AIOS)
         assert write_order(orders.buyer, 0, [usual, dear]) == write_order(orders.buyer, 0, [usual])
         assert pricing.list_affordable(orders.buyer, [usual, dear]) == [usual]
@@ -215,21 +214,21 @@ def test_a_dear_stranger_does_not_change_the_default_order(tmp_path, capacity):
 
 def test_no_price_is_advised_if_the_parts_differ_too_much(tmp_path):
     with (
-        planned(tmp_path, 5, 101, BatchTerms(AIOS, 100)) as (_, orders, (usual,)),
+        planned(tmp_path, 101, BatchTerms(AIOS, 100)) as (_, orders, (usual,)),
         pytest.raises(Invalid, match="change --part-rows"),
     ):
         write_order(orders.buyer, 1, [replace(usual, price_min=AIOS // 10)])
 
 
 def test_only_an_upgraded_worker_of_another_account_asks_for_its_fee(tmp_path):
-    with planned(tmp_path, 5, 1, BatchTerms()) as (_, _, (old,)):
+    with planned(tmp_path, 1, BatchTerms()) as (_, _, (old,)):
         new = replace(old, engines=(SPEC.engine,))
     cases = (old, SECOND), (new, SECOND), (new, new.address)
     assert [asked_price(worker, 7, account) for worker, account in cases] == [0, 7, 0]
 
 
 def test_the_next_order_avoids_a_decliner_if_another_worker_is_left(tmp_path):
-    with planned(tmp_path, 5, 1, BatchTerms()) as (world, orders, (first,)):
+    with planned(tmp_path, 1, BatchTerms()) as (world, orders, (first,)):
         order = write_order(orders.buyer, 0, [first])
         world.block(signed := world.transaction(ALICE, order, fee=orders.tariff.fee(order)))
         declined = (JobDecline(first.address, DeclineReason.CANNOT_RUN),)
@@ -238,23 +237,3 @@ def test_the_next_order_avoids_a_decliner_if_another_worker_is_left(tmp_path):
         both = [first, replace(first, address=SECOND)]
         assert part_of(write_order(orders.buyer, 0, both)).avoided == (first.address,)
         assert write_order(orders.buyer, 0, [first]) == order
-
-
-@pytest.mark.parametrize(
-    ("name", "version", "is_listed", "cause"),
-    [
-        ("embed/transformers", 3, False, "not adopted version 4"),
-        ("embed/transformers", 4, False, "running workers for M do not list"),
-        ("embed/toy", 3, False, "not adopted version 5"),
-        ("embed/toy", 4, False, "not adopted version 5"),
-        ("embed/toy", 5, False, "running workers for M do not list"),
-        ("embed/toy", 5, True, "too few validators list"),
-    ],
-)
-def test_a_refusal_says_who_lacks_the_engine(tmp_path, name, version, is_listed, cause):
-    spec = replace(SPEC, engine=EngineId(name, 2, 2))
-    with planned(tmp_path, version, 1, BatchTerms()) as (_, _, (worker,)):
-        offers = BatchOffers((replace(worker, engines=(spec.engine,) if is_listed else ()),), True)
-    told = explain_engine(spec, "M", version, offers)
-    assert cause in told
-    assert f"{name} 2.2" in told

@@ -9,14 +9,13 @@ import json
 import logging
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from functools import cached_property
 from hashlib import sha256
 from itertools import islice
 from operator import index
 from pathlib import Path
-from typing import Any, BinaryIO, Final, Self
+from typing import Any, BinaryIO, Final
 
 from compute.answers.api import (
     CALLS_MAX,
@@ -43,7 +42,6 @@ from compute.answers.skills import (
     read_number,
 )
 from compute.batch.blocks import (
-    NEEDS_UPGRADE,
     InputRow,
     Questions,
     RowError,
@@ -65,7 +63,6 @@ URL: Final = "/v1/chat/completions"
 PART_CHATS_MAX: Final = 1024
 _FINISH_REASONS: Final = ("stop", "length", "tool_calls")
 _TOOLS_SINCE: Final = 3
-_NO_TOOLS_YET: Final = "The tools were not used: they need upgraded workers, or --local."
 _DECODING_COST: Final = 3
 """A token of an answer takes as long as so many of a prompt."""
 _BYTE_PERCENT: Final = 250
@@ -92,10 +89,6 @@ class ChatRow:
 
 
 class ChatTask(RowTask):
-    older_versions = (2, 3, 4)
-    older_difference = (
-        "which lacks thoughts and most samplers, and may follow schemas and tools less fully"
-    )
     suffixes = (".jsonl",)
     _draft: str | None = None
 
@@ -121,26 +114,6 @@ class ChatTask(RowTask):
 
     def takes_rows(self, count: int) -> bool:
         return count <= PART_CHATS_MAX and super().takes_rows(count)
-
-    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
-        version, reader = _TOOLS_SINCE, RequestReader.FIRST
-        _ = self.skill  # Its fault is not that of a row.
-        for needs, _ in read_requests(path, self._find_needs, options.table, []):
-            if not isinstance(needs, Invalid):
-                version, reader = max(version, needs[0]), max(reader, needs[1])
-        return replace(self, version=version, request_reader=reader)
-
-    def _find_needs(self, request: Json) -> tuple[int, RequestReader]:
-        """Find the oldest version and reader that give this request its answer."""
-        body = read_body(request, URL)
-        usual, form = with_usual_messages(body), body.get("response_format")
-        with suppress(Invalid):
-            arguments = chat_arguments(usual, 5)
-            if not _is_taken_by_4(usual) or self.skill.differs_in_5(arguments):
-                return 5, RequestReader.SECOND
-        if body.get("tools") or (form and form != {"type": "text"}):
-            return 4, RequestReader.SECOND
-        return _TOOLS_SINCE, RequestReader.FIRST if usual == body else RequestReader.SECOND
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         return gather_rows(self._read_lines(path, options, notes))
@@ -291,19 +264,7 @@ class ChatTask(RowTask):
         body = read_body(request, URL)
         if self.request_reader > RequestReader.FIRST:
             body = with_usual_messages(body)
-        try:
-            return _read_body(self.skill, body, self.version)
-        except Invalid as fault:
-            if self.version < _TOOLS_SINCE and self._fits_with_tools(body):
-                raise Invalid(fault.code, NEEDS_UPGRADE) from None
-            raise
-
-    def _fits_with_tools(self, body: Json) -> bool:
-        try:
-            _read_body(replace(self, version=_TOOLS_SINCE).skill, body, _TOOLS_SINCE)
-        except Invalid:
-            return False
-        return True
+        return _read_body(self.skill, body, self.version)
 
 
 def estimate_gguf_work(sizes: Architecture, weights_bytes: int, prompt: int, answer: int) -> int:
@@ -394,14 +355,6 @@ def _pair_rows(blocks: AnsweredBlocks) -> Iterator[tuple[InputRow, RowResult]]:
         first += len(block)
 
 
-def _is_taken_by_4(body: Json) -> bool:
-    try:
-        chat_arguments(body, 4)
-    except Invalid:
-        return False
-    return True
-
-
 def _read_body(skill: ChatSkill, body: Json, version: int) -> ChatRow:
     arguments = chat_arguments(body, version)
     read = skill.read(arguments)
@@ -409,6 +362,4 @@ def _read_body(skill: ChatSkill, body: Json, version: int) -> ChatRow:
     # This finds a prompt that is too long, and a schema that gives no grammar.
     skill.begin(ReadQuestion(ModelQuestion(Skill.CHAT, question, version=version), read))
     remark = tools_remark(body, takes_functions="tools" in read).get("tools_unused", "")
-    if remark and version < _TOOLS_SINCE:
-        remark = _NO_TOOLS_YET
     return ChatRow(question, remark, skill.list_narrowings(version, read))

@@ -7,7 +7,7 @@ The skill needs the `width` of its vectors.
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, Self
+from typing import Final
 
 from compute.answers.skills import PIXELS, Json, read_text
 from compute.batch.blocks import Questions, gather_rows
@@ -25,23 +25,12 @@ LAST_TOKEN_SINCE: Final = 5
 class EmbedTask(EncoderTask):
     """Version 5 adds only the pooling of the last token."""
 
-    older_versions = (2,)
-
-    @property
-    def fallbacks(self) -> list[Self]:
-        return [self] if self.model.pools_last else super().fallbacks
-
     def load(self) -> None:
         if self.model.pools_last and self.version < LAST_TOKEN_SINCE:
             raise Invalid(
                 "job_inputs", f"this pooling needs version {LAST_TOKEN_SINCE} of the task"
             )
         super().load()
-
-    def in_oldest_version(self, path: Path, options: ReadingOptions) -> Self:
-        if self.model.pools_last:
-            return replace(self, version=LAST_TOKEN_SINCE)
-        return super().in_oldest_version(path, options)
 
     def estimate_work(self, row: bytes) -> int:
         if (rule := self.model.embedding) and self.model.pools_last:
@@ -64,12 +53,6 @@ class EmbedTask(EncoderTask):
 
     def columns(self, _options: ReadingOptions) -> ResultColumns:
         return VectorColumns("embedding", self.skill.width)
-
-    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
-        if requests := self._find_requests(path, options):
-            task = replace(self, request_reader=requests.choose_reader())
-            return task.in_oldest_version(path, options)
-        return super().with_oldest_rules(path, options)
 
     def complete_options(self, path: Path, options: ReadingOptions) -> ReadingOptions:
         requests = self._find_requests(path, options)

@@ -19,8 +19,6 @@ from p2p_aios.errors import Invalid
 
 
 class PredictTask(EncoderTask):
-    older_versions = (3,)
-
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         if not options.text and options.table.text:
             named, *others = options.table.text

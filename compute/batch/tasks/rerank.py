@@ -20,8 +20,6 @@ from p2p_aios.tables.names import listed
 
 
 class RerankTask(EncoderTask):
-    older_versions = (3,)
-
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         table = self.open_input(path, options, notes)
         return table.read_texts(lambda header: _find_pair(header, options))

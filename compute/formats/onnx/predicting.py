@@ -18,7 +18,6 @@ from compute.batch.api import (
     ColumnRows,
     Questions,
     ReadingOptions,
-    RequestReader,
     RowBlock,
     RowResult,
     TableTask,
@@ -27,7 +26,6 @@ from compute.batch.api import (
 from compute.export.api import has_own_type
 from compute.features.document import FeaturesDocument
 from compute.formats.onnx.columns import GraphColumns
-from compute.formats.onnx.document import VERSION
 from compute.formats.onnx.metering import fit_model
 from compute.formats.onnx.model import OnnxModel
 from compute.formats.onnx.reading import BLOCK_BYTES, find_columns, read_input
@@ -64,24 +62,6 @@ class GraphTask(TableTask):
 
 
 class GraphPredictTask(GraphTask):
-    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
-        """Workers get finished inputs. If version 1 makes the same ones, all of them can run it."""
-        reader = RequestReader.THIRD if self.needs_types(path, options) else RequestReader.SECOND
-        task, beside = replace(self, request_reader=reader), self._model.beside
-        if beside is None or beside.needed_version == 1 or self._model.graph_version > 1:
-            return task
-        newer, older = (replace(task, model=self._model.with_version(n)) for n in (VERSION, 1))
-        with (
-            closing(newer._read_blocks(path, options)) as ours,
-            closing(older._read_blocks(path, options)) as theirs,
-        ):
-            return older if all(map(_are_same, ours, theirs)) else newer
-
-    def needs_types(self, path: Path, options: ReadingOptions) -> bool:
-        features = self._features
-        is_typed = features is not None and (bool(features.types) or has_own_type(features))
-        return is_typed or super().needs_types(path, options)
-
     def fitted_to(self, path: Path, options: ReadingOptions) -> Self:
         fit = partial(self._fit, path, options)
         return replace(self, model=fit(self._model).with_fields(refit=fit))
@@ -147,10 +127,3 @@ class GraphPredictTask(GraphTask):
         if (np.diff(order) > 0).all():
             return results
         return [results[place] for place in order.argsort().tolist()]
-
-
-def _are_same(ours: RowBlock, theirs: RowBlock) -> bool:
-    rows, others = ours.questions, theirs.questions
-    if isinstance(rows, ColumnRows) and isinstance(others, ColumnRows):
-        return ours.errors == theirs.errors and rows.table.equals(others.table)
-    return ours.errors == theirs.errors and [*rows] == [*others]

@@ -6,9 +6,8 @@ pixels in base64. The result is `ModelFamily.outputs`, as little-endian int32.
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final, Self, cast
+from typing import Any, Final, cast
 
 import numpy as np
 import pyarrow as pa
@@ -49,18 +48,9 @@ ROWS_TOGETHER: Final = 1 << 16
 class TrainedPredictTask(TableTask):
     """All its versions give the same results."""
 
-    older_versions = (2,)
-
     @property
     def rows_together(self) -> int:
         return super().rows_together if self.model.base else ROWS_TOGETHER
-
-    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
-        return replace(super().with_oldest_rules(path, options), version=self.older_versions[0])
-
-    def needs_types(self, path: Path, options: ReadingOptions) -> bool:
-        features = self._trained.features
-        return bool(features.types) or has_own_type(features) or super().needs_types(path, options)
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         source = self.open_input(path, options, notes)

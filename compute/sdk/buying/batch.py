@@ -12,7 +12,6 @@ import trio
 
 from compute.batch.api import (
     RECORD_SUFFIX,
-    ChosenModel,
     JobRecord,
     RecordedPart,
     RowTask,
@@ -48,8 +47,7 @@ from compute.sdk.buying.reading import read_tariff
 from compute.sdk.buying.rows import RowSpool
 from compute.sdk.buying.versions import (
     bring_folder,
-    describe_fallback,
-    describe_lost_types,
+    describe_kept_rules,
     find_offered,
     list_begun,
     note_rules,
@@ -60,7 +58,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Unavailable, require
 from p2p_aios.ledger.compute.windows import is_large
 from p2p_aios.progress import OnStep, quietly
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.client import Client
 from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.system.files import flush_path, sync_folder
@@ -91,8 +89,6 @@ class FileBatch:
         """What the user should know about the input, the workers and the output."""
         self.on_step: OnStep = quietly
         """Is told each pass over the input or the output, perhaps in another thread."""
-        self.allows_columns = True
-        """Without it, AIOS 0.13.1 can verify all batches that it can run."""
         self.may_bring = True
         """Whether a Hugging Face folder travels with the job if the network lacks it."""
         self.seals_key = False
@@ -105,18 +101,12 @@ class FileBatch:
         self._on_disk = self._journal
         """If it has another batch's paid results, `_journal` is a draft until `run` orders."""
         self._wanted = self.task
-        """As a local run has it. For a network with older programs, `task` falls back."""
+        """As a local run has it. `task` differs if it is brought, or has begun with other rules."""
         self._new_key = JobKey.generate()
         """For a confidential batch that has not begun."""
         self._quoted = _USUAL_TERMS
-        self._too_new_rows, self._why_older = 0, ""
         self._reading_notes: list[str] = []
         self._warned: set[str] = set()
-
-    @property
-    def chosen(self) -> ChosenModel:
-        """Its model, for `open_batch`."""
-        return ChosenModel(self._wanted, self.task.spec)
 
     @property
     def id(self) -> Hash:
@@ -300,7 +290,7 @@ class FileBatch:
         batch = client, tariff, task, self._journal, terms
         if terms.confidential:
             return ConfidentialBatch(*batch, self._warn, self._spool, self.on_step)
-        return PartOrders(*batch, self.notes.append, self._spool, self.allows_columns, self.on_step)
+        return PartOrders(*batch, self.notes.append, self._spool, self.on_step)
 
     async def _open_driver(self, client: Client, terms: BatchTerms, task: RowTask) -> Driver:
         return (await self._open_orders(client, terms, task)).driver
@@ -309,14 +299,12 @@ class FileBatch:
         """Divide the rows, or find out how far an earlier run has come."""
         secrecy.require_same_secrecy(self._on_disk, terms.confidential)
         self._warn(*secrecy.describe_change(self._on_disk, terms.confidential))
-        await require_batches(client)
-        if terms.confidential:
-            await require_chapter(client, "compute", 5, "a confidential batch")
         chain, _ = await client.chain()
         if not (is_begun := await self._can_go_on(chain, terms)):
+            await require_newest(client, "a batch", "compute")
             if self._journal.has_orders:
                 self._journal = self._journal.make_draft()
-            await self._choose_version(client, terms)  # before a large file is read
+            await self._check_network(client, terms)  # before a large file is read
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
             await self._find_written(chain, terms)  # A batch without questions has no orders.
         self._warn(*self._reading_notes)
@@ -354,13 +342,12 @@ class FileBatch:
         which has ended. Raises Invalid(`batch_differs`)."""
         journal = self._journal
         brought = await bring_folder(self._wanted) if journal.read("fact", "brought") else None
-        for task in list_begun(brought or self._wanted, journal):
+        wanted = brought or self._wanted
+        for task in list_begun(wanted, journal):
             self._use(task)
             await trio.to_thread.run_sync(self._read, trio.from_thread.check_cancelled)
             if self._is_in_journal(chain):
-                if difference := describe_fallback(self._wanted, task):
-                    self._warn(f"{difference}: it has begun so")
-                self._warn(*describe_lost_types(task, journal, self._file, self._record.options))
+                self._warn(*describe_kept_rules(wanted, task, journal))
                 return True
         if journal.has_ended:
             return False
@@ -371,12 +358,7 @@ class FileBatch:
         )
 
     async def _begin(self, chain: Hash, driver: Driver, terms: BatchTerms) -> None:
-        """Raises Invalid(`no_worker`), and as `find_workers`."""
-        if self._too_new_rows:
-            why = f"a schema or tool calls run only with --local: {self._why_older}"
-            if not self._spool.count:
-                raise Invalid("no_worker", why)
-            self._warn(f"rows that are refused and not sent: {self._too_new_rows:,}, because {why}")
+        """Raises as `find_workers`."""
         fitting = await driver.find_workers()
         workers = list_affordable(driver.buyer, list_present(driver.buyer, fitting) or fitting)
         parts = divide_rows(self._spool, workers, terms, self.task.spec.brought_mib)
@@ -393,14 +375,14 @@ class FileBatch:
     def _is_in_journal(self, chain: Hash) -> bool:
         return self.id == self._identify(chain, secrecy.read_job_key(self._journal))
 
-    async def _choose_version(self, client: Client, terms: BatchTerms) -> None:
+    async def _check_network(self, client: Client, terms: BatchTerms) -> None:
         opening = partial(self._open_driver, client, terms)
-        found = await find_offered(self._wanted, opening, may_bring=self.may_bring)
-        self._use(found.task)
-        self._warn(*found.notes)
-        self._why_older = found.why_older
+        task = await find_offered(self._wanted, opening, may_bring=self.may_bring)
+        self._use(task)
+        if task is not self._wanted:
+            self._warn(f"the network lacks {self._wanted.title}, so its weights are sent")
         # A run must not publish weights of which its quote has said nothing.
-        self.may_bring &= bool(found.task.spec.brought_mib)
+        self.may_bring &= bool(task.spec.brought_mib)
 
     def _use(self, task: RowTask) -> None:
         was = self.task.version, self.task.model.base, self.task.model.notes
@@ -426,13 +408,12 @@ class FileBatch:
         if self._digest:
             return
         self._spool.clear()
-        self._too_new_rows, self._reading_notes = 0, []
+        self._reading_notes = []
         options = self._record.options
         with following_passes(tell):
             digest = hash_source(self._file) if is_sent else b""
             for block in read_blocks(self._file, self.task, options, self._reading_notes.append):
                 check()
-                self._too_new_rows += sum(error.needs_upgrade for error in block.errors.values())
                 self._spool.add(block, is_sent=is_sent)
                 if (most := self.input_bytes_max) is not None and self._spool.file_bytes > most:
                     why = f"its rows need more than the {most >> 20:,} MiB that are free for them"
@@ -470,11 +451,6 @@ class FileBatch:
             return b""
         with local_copy(self._out) as out:
             return sha256(self._digest + hash_source(out) + schema.encode(self._record.options))
-
-
-async def require_batches(client: Client) -> None:
-    """Refuse a chain that has no batches. Raises Invalid(`unknown_action`)."""
-    await require_chapter(client, "compute", 3, "a batch")
 
 
 def read_last_run(journal: PartJournal) -> JobRecord:

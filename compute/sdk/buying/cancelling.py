@@ -4,7 +4,7 @@ A job that waits is refunded at once. One that a worker holds stays with it unti
 goes to no other: its receipt shows the output before it is in a block, so a submitter could
 otherwise read the result and then cancel.
 
-`core.cancelling` chooses what is worth its fee. None of this needs the rows or the model.
+Cancelling is free, and needs neither the rows nor the model.
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -15,7 +15,6 @@ from typing import Final
 
 import trio
 
-from compute.sdk.buying.core.cancelling import choose_gainful, choose_parts
 from compute.sdk.buying.core.state import OPEN_MAX
 from compute.sdk.buying.journal import (
     BatchCost,
@@ -27,7 +26,7 @@ from compute.sdk.buying.journal import (
     training_journal_place,
 )
 from compute.sdk.buying.outcomes import goes_on
-from compute.sdk.buying.prices import JobTariff, OnOrder, approve_all, count_spent
+from compute.sdk.buying.prices import JobTariff
 from compute.sdk.buying.reading import POLL_S, await_ends, read_again, read_tariff
 from compute.sdk.buying.signed import (
     count_fees,
@@ -43,7 +42,7 @@ from p2p_aios.ledger.compute.queries import GetJob, JobView
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.compute.trainings.queries import get_training
 from p2p_aios.ledger.compute.trainings.records import TrainingJob
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import CancelJob
 from p2p_aios.types.trainings import TRAINING_SEATS
@@ -64,7 +63,7 @@ class Cancellation:
     locked: Amount
     """For what workers still hold. It is paid if they deliver in time, and else comes back."""
     fees: Amount
-    """Of a batch, all so far. Of a single job, that of this cancellation."""
+    """Of a batch or a training, all so far. 0 for a single job."""
 
 
 async def cancel_job(
@@ -82,9 +81,8 @@ async def cancel_jobs(
 ) -> Cancellation:
     """Cancel several jobs of the chain together, as `cancel_job`."""
     jobs = [await client.job(id) for id in ids]
-    fees: list[int] = []
-    await _cancel_gainful(client, key, jobs, fees.append)
-    return _add_up_jobs(await await_ends(client, jobs, timeout_s), 0, 0, sum(fees))
+    await _cancel_work(client, key, jobs)
+    return _add_up_jobs(await await_ends(client, jobs, timeout_s), 0, 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,38 +101,29 @@ class StoppedBatch:
 
 
 async def cancel_batch(
-    client: Client,
-    key: KeyPair,
-    out: str | Path,
-    timeout_s: float = 600,
-    approve: OnOrder = approve_all,
+    client: Client, key: KeyPair, out: str | Path, timeout_s: float = 600
 ) -> Cancellation:
     """Cancel as `sdk.batches.cancel_batch`, but check and pay no confidential part.
 
     So it needs neither the readers of tables nor a model.
     """
-    return await (await stop_batch(client, key, out, approve)).await_end(client, timeout_s)
+    return await (await stop_batch(client, key, out)).await_end(client, timeout_s)
 
 
-async def stop_batch(
-    client: Client, key: KeyPair, out: str | Path, approve: OnOrder
-) -> StoppedBatch:
+async def stop_batch(client: Client, key: KeyPair, out: str | Path) -> StoppedBatch:
     """Stop the run for this output, and cancel its parts.
 
-    Before version 4 of `compute`, the parts that are ordered take their course.
-    Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`; Unavailable(`account_busy`);
-    and as `Client.send`.
+    Raises Invalid: `unknown_job`, `not_submitter`, `batch_differs`, `unknown_action`;
+    Unavailable(`account_busy`); and as `Client.send`.
     """
     await client.chain()  # Without a node, no run is stopped.
     if not (place := journal_place(out)).is_file():
         raise Invalid("unknown_job", f"no batch or training is ordered for the output {out}")
     async with take_journal(place, key.address) as journal:
-        return await _stop_parts(client, key, journal, approve)
+        return await _stop_parts(client, key, journal)
 
 
-async def _stop_parts(
-    client: Client, key: KeyPair, journal: PartJournal, approve: OnOrder
-) -> StoppedBatch:
+async def _stop_parts(client: Client, key: KeyPair, journal: PartJournal) -> StoppedBatch:
     (chain, _), tariff = await client.chain(), await read_tariff(client)
     uncounted = [order.entry for order in journal.read_book().list_open() if order.signed]
     for body in (part.read_signed() for part in uncounted):
@@ -142,12 +131,7 @@ async def _stop_parts(
             raise Invalid("batch_differs", "this job runs on another chain; see --rpc")
         require_submitter(key, address_of(body.sender))
     jobs, pending = await _find_jobs(client, tariff, uncounted)
-    if tariff.version >= 4:
-        uncancelled, bound = await _find_uncancelled(client, key, jobs), journal.read_bound()
-        spent_fees = int(journal.read("fact", "fees") or 0)
-        left = None if bound is None else bound - count_spent(journal.cost())
-        due = choose_parts(uncancelled, tariff.cancel_fee, journal.parts, spent_fees, left)
-        await _send_cancellations(client, key, tariff, due, approve, journal.add_fee)
+    await _cancel_work(client, key, jobs)
     if not (pending or await _needs_check(client, journal, jobs)):
         journal.note_fact("cancelled", b"1")
     ids = {job.id for job in jobs}
@@ -185,7 +169,7 @@ async def cancel_training(
             require_submitter(key, Address(journal.read("fact", "submitter")))
         await _await_transactions(client, journal)
         trials = list((await find_trials(client, journal)).values())
-        await _cancel_gainful(client, key, trials, journal.add_fee)
+        await _cancel_work(client, key, trials)
         fees = journal.cost().fees
     return _add_up_trainings(await await_ends(client, trials, timeout_s), fees)
 
@@ -197,7 +181,7 @@ async def _cancel_confidential(
     timeout_s: float,
     tell: Callable[[str], None],
 ) -> Cancellation:
-    stopped = await _stop_parts(client, key, journal, approve_all)
+    stopped = await _stop_parts(client, key, journal)
     if stopped.jobs and timeout_s:
         # Imported here: the cancellation must not wait for the learners.
         from compute.sdk.buying.confidential.training import wind_up
@@ -214,9 +198,8 @@ async def _cancel_confidential(
 async def cancel_trial(client: Client, key: KeyPair, id: Hash, timeout_s: float) -> Cancellation:
     """Cancel one training of the chain. Raises Invalid(`not_submitter`), and as `Client.send`."""
     training = await client.read(get_training, GetJob(id))
-    fees: list[int] = []
-    await _cancel_gainful(client, key, [training], fees.append)
-    return _add_up_trainings(await await_ends(client, [training], timeout_s), Amount(sum(fees)))
+    await _cancel_work(client, key, [training])
+    return _add_up_trainings(await await_ends(client, [training], timeout_s), Amount(0))
 
 
 def require_submitter(key: KeyPair, submitter: Address) -> None:
@@ -286,8 +269,6 @@ async def _find_uncancelled[Work: (JobView, TrainingJob)](
     client: Client, key: KeyPair, ordered: Sequence[Work]
 ) -> list[Work]:
     """Keep the work that goes on after the account's waiting transactions, which may cancel it."""
-    if not any(map(goes_on, ordered)):
-        return []
     account = await client.account(key.address)
     next_nonce, deadline_s = account.next_nonce, trio.current_time() + STOPPING_S
     while account.nonce < next_nonce and trio.current_time() < deadline_s:
@@ -296,49 +277,26 @@ async def _find_uncancelled[Work: (JobView, TrainingJob)](
     return list(filter(goes_on, [await read_again(client, work) for work in ordered]))
 
 
-async def _cancel_gainful[Work: (JobView, TrainingJob)](
-    client: Client, key: KeyPair, ordered: Sequence[Work], add_fee: Callable[[int], None]
+async def _cancel_work[Work: (JobView, TrainingJob)](
+    client: Client, key: KeyPair, ordered: Sequence[Work]
 ) -> None:
-    """Cancel jobs or trainings, except those that would return no more than the fee."""
+    """Cancel the jobs or trainings that go on, and wait until that is final."""
     for work in ordered:
         require_submitter(key, work.submitter)
     if not any(map(goes_on, ordered)):
         return
-    await require_chapter(client, "compute", 4, "cancelling a job")
-    tariff = await read_tariff(client)
-    if fee := tariff.cancel_fee:  # New work seems to wait, until the next block draws its workers.
-        await trio.sleep(2 * tariff.params.block_interval_ms / 1000)
-    due = choose_gainful(await _find_uncancelled(client, key, ordered), fee)
-    await _send_cancellations(client, key, tariff, due, approve_all, add_fee)
-
-
-async def _send_cancellations[Work: (JobView, TrainingJob)](
-    client: Client,
-    key: KeyPair,
-    tariff: JobTariff,
-    due: Sequence[Work],
-    approve: OnOrder,
-    add_fee: Callable[[int], None],
-) -> None:
-    """Cancel work, and wait until that is final. A fee is counted in advance, then corrected."""
-    fee = tariff.cancel_fee
-    offered = None if fee else Amount(0)  # None is the least fee for its size.
+    await require_newest(client, "cancelling a job", "compute")
+    due = await _find_uncancelled(client, key, ordered)
     for start in range(0, len(due), OPEN_MAX):
         sent = []
         for work in due[start : start + OPEN_MAX]:
-            if fee:
-                approve(Amount(0), fee)
-                add_fee(fee)
             try:
-                sent.append(await client.send(key, CancelJob(work.id), fee=offered))
+                sent.append(await client.send(key, CancelJob(work.id), fee=Amount(0)))
             except Invalid:
-                add_fee(-fee)
                 if goes_on(await read_again(client, work)):
                     raise
         for id in sent:
-            # It fails in its block only if the work has just ended.
-            if change := (await client.wait(id)).transaction.body.fee - fee:
-                add_fee(change)
+            await client.wait(id)  # It fails in its block only if the work has just ended.
 
 
 def _add_up_jobs(jobs: Sequence[JobView], paid: int, locked: int, fees: int) -> Cancellation:

@@ -121,10 +121,6 @@ class PartJournal:
         if max_cost != self.read_bound():
             self.note_fact("max_cost", b"" if max_cost is None else b"%d" % max_cost)
 
-    def add_fee(self, fee: int) -> None:
-        """Count the fee of a transaction that orders no part."""
-        self.add_cost(fees=fee)
-
     def add_cost(self, *, paid: int = 0, fees: int = 0, locked: int = 0) -> None:
         """Count coins that no entry has."""
         with self.together():

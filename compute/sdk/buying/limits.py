@@ -3,7 +3,7 @@
 import math
 import shutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -39,8 +39,6 @@ MODEL_BYTES_MAX: Final = (256 << 20) - PART_BYTES_MAX
 """What the inputs that a worker accepts leave beside the rows. A brought model may be larger."""
 OUTPUT_PER_RESULT: Final = 5
 """As text, a vector takes up to so many times its bytes."""
-_RELEASED_HOURLY: Final = 256 << 20
-"""The default quota of a node of 0.13.1, which does not tell its own."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,17 +129,14 @@ async def check_uploads(
 class _NodeRoom:
     store: Retention
     allowance: UploadAllowance
-    """Of an old node, only what is certain."""
-    likely: UploadAllowance
     pinned_s: float
     warn: Callable[[str], None]
 
     def forecast_wait_s(self, counted_bytes: int, stored_bytes: int) -> int:
         """The warnings name no time, so that a second quote does not repeat them."""
-        if quota_s := refill_s(self.likely, counted_bytes):
-            guess = "" if self.store.uploads else ", unless its operator has changed that"
-            self.warn(f"the job will wait, because {describe_quota(self.likely)}{guess}")
-        room = max(1, min(self.likely.room_bytes, fair_room(self.store)))
+        if quota_s := refill_s(self.allowance, counted_bytes):
+            self.warn(f"the job will wait, because {describe_quota(self.allowance)}")
+        room = max(1, min(self.allowance.room_bytes, fair_room(self.store)))
         turns = max(0, math.ceil((self.store.needed_bytes + stored_bytes) / room) - 1)
         if (store_s := turns * self.pinned_s) > quota_s:
             self.warn(
@@ -155,13 +150,10 @@ class _NodeRoom:
 
 async def _read_room(client: Client, params: Params, warn: Callable[[str], None]) -> _NodeRoom:
     store = await client.blobs.read_room()
-    likely = allowance = store.uploads or UploadAllowance(params.blob_bytes_max, store.quota_bytes)
+    allowance = store.uploads or UploadAllowance(params.blob_bytes_max, store.quota_bytes)
     if client.blobs.is_guest and not allowance.asks_peers:
         warn("the node fetches no results from other nodes for you; use the --rpc of a validator")
-    if store.uploads is None and client.blobs.is_guest:
-        hourly, room = _RELEASED_HOURLY, store.quota_bytes // 4
-        likely = replace(allowance, room_bytes=room, hourly_bytes=hourly, left_bytes=hourly)
-    return _NodeRoom(store, allowance, likely, pinned_s(params), warn)
+    return _NodeRoom(store, allowance, pinned_s(params), warn)
 
 
 def _check_disk(journal: Path, due_bytes: int, wanted: int, warn: Callable[[str], None]) -> None:

@@ -5,18 +5,18 @@ to what workers ask: a few strangers could then set the price of every run that 
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import dataclass
 from statistics import median_low
 from typing import Final
 
-from compute.sdk.buying.core.records import NOBODY, PartEntry
+from compute.sdk.buying.core.records import PartEntry
 from compute.sdk.buying.prices import PAY_PER_FEE, PRICE_PER_S, BatchTerms, JobTariff
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers, WorkerView
-from p2p_aios.sdk.chapters import ADOPTING
+from p2p_aios.sdk.chapters import describe_outdated
 from p2p_aios.types.compute import WorkerCondition
-from p2p_aios.types.engines import EngineSpec
+from p2p_aios.types.engines import EngineId, EngineSpec, ListedEngines
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, TABLES_ONLY, PretrainedBase
 from p2p_aios.types.trainings import TRAINING_SEATS
 from p2p_aios.units import Address, Amount, Hash, format_amount
@@ -24,9 +24,8 @@ from p2p_aios.units import Address, Amount, Hash, format_amount
 DRAWN: Final = (WorkerCondition.READY, WorkerCondition.MISSED)
 """The conditions in which a worker can be drawn for a training."""
 STARTING_TESTNET: Final = "(on a testnet, `aios testnet status` shows those that still warm up)"
-_OLDEST_OFFER: Final = BatchOffer(NOBODY, NOBODY, 0, 0, 0, Amount(0), 0)
-_BEST_OFFERS: Final = {3: _OLDEST_OFFER, 4: replace(_OLDEST_OFFER, arithmetic=2)}
-"""The most that a worker can state in each version of `compute` that has no lists of engines."""
+_NAMED_MAX: Final = 3
+"""A refusal names so many outdated workers. A job needs only one or two of them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,39 +110,26 @@ def advise_allowing(base: PretrainedBase | None) -> str:
     )
 
 
-def needed_version(spec: EngineSpec) -> int:
-    """Find the first version of `compute` in which this work can be ordered."""
-    return next((version for version, offer in _BEST_OFFERS.items() if offer.runs(spec)), 5)
+def is_outdated(listed: ListedEngines, engine: EngineId) -> bool:
+    """Tell whether a program lists this engine only in an older version, or lists none at all."""
+    return not listed or any(own.name == engine.name and not own.covers(engine) for own in listed)
 
 
-def explain_engine(spec: EngineSpec, title: str, version: int, offers: BatchOffers | None) -> str:
-    """Say who lacks an engine: the chain, the workers or the validators.
-
-    title: of the model. version: of `compute` on this chain. offers: None if they were not read.
-    """
-    engine = f"the engine {spec.engine.title}"
-    if version < (needed := needed_version(spec)):
-        lack = f"this chain has not adopted version {needed} of compute"
-        return f"{lack}, which {engine} needs. {ADOPTING}"
-    remedy = "their operators must upgrade AIOS, or install the engine's package, and restart"
-    if offers and any(offer.runs(spec) for offer in offers.workers) and not offers.audits(spec):
-        return f"too few validators list {engine}, so nobody would check the workers; {remedy}"
-    return f"the running workers for {title} do not list {engine}; {remedy}"
+def advise_upgrading(workers: Sequence[BatchOffer]) -> str:
+    """Name some of these outdated workers, and say how they upgrade."""
+    return describe_outdated("worker", (format_address(it.address) for it in workers[:_NAMED_MAX]))
 
 
 def require_workers(
-    task: OrderedWork, version: int, offers: BatchOffers, struck: Collection[Address], payment: int
+    task: OrderedWork, offers: BatchOffers, struck: Collection[Address], payment: int
 ) -> list[BatchOffer]:
     """List the workers that run a task. One of their bonds must cover the payment.
 
-    version: of `compute`. Raises Invalid: `no_worker`, `base_not_accepted`, `model_not_accepted`.
+    Raises Invalid: `no_worker`, `base_not_accepted`, `model_not_accepted`.
     """
     spec, title = task.spec, task.title
-    explain = partial(explain_engine, spec, title, version, offers)
-    workers = [offer for offer in offers.workers if offer.address not in struck]
-    if version >= needed_version(spec):
-        require_opt_ins(offers, spec.brought_mib, title)
-    if not workers and version >= needed_version(spec):
+    require_opt_ins(offers, spec.brought_mib, title)
+    if not (accepting := [offer for offer in offers.workers if offer.address not in struck]):
         others = ", except those that have cheated" if struck else ""
         model = "MODEL" if spec.fetched_base else TABLES_ONLY
         raise Invalid(
@@ -153,12 +139,17 @@ def require_workers(
             "warm up until it says `waiting for work`, or calculate here with --local"
             + advise_allowing(spec.fetched_base),
         )
-    only_here = "this batch runs only with --local now"
-    if not (workers := [offer for offer in workers if offer.runs(spec)]):
-        raise Invalid("no_worker", f"{only_here}: {explain()}")
+    only_here, engine = "this batch runs only with --local now", f"the engine {spec.engine.title}"
+    if not (workers := [offer for offer in accepting if offer.runs(spec)]):
+        remedy = "their operators must install its package, and restart"
+        if outdated := [offer for offer in accepting if is_outdated(offer.engines, spec.engine)]:
+            remedy = advise_upgrading(outdated)
+        lack = f"the running workers for {title} do not list {engine}"
+        raise Invalid("no_worker", f"{only_here}: {lack}; {remedy}")
     require_audits(offers, title)
     if not offers.audits(spec):
-        raise Invalid("base_not_accepted", f"{only_here}: {explain()}")
+        lack = f"too few validators list {engine}, so nobody would check the workers"
+        raise Invalid("base_not_accepted", f"{only_here}: {lack}")
     if (cover := max(offer.cover for offer in workers)) < payment:
         raise Invalid(
             "no_worker",

@@ -4,24 +4,16 @@ Nothing here sleeps. A run that waits only sends nothing new, so it still collec
 can be cancelled. It asks the node before each upload, so that no bytes travel in vain.
 """
 
-import math
-import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final
-
-import trio
 
 from compute.sdk.buying.core.messages import Deferred
 from compute.sdk.buying.outcomes import FULL_STORE
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.params import Params
 from p2p_aios.progress import describe_duration
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.retention import HOUR_S, UPLOAD_BYTES_MIN, Retention, UploadAllowance
 from p2p_aios.units import Cid
-
-_HOURLY: Final = re.compile(r"may upload ([0-9]{1,18}) bytes in an hour")
-"""A node of 0.13.1 names its quota only in its refusal."""
 
 
 class Uploader:
@@ -30,9 +22,6 @@ class Uploader:
     def __init__(self, client: Client, params: Params) -> None:
         self._client, self._params = client, params
         self._room_bytes: int | None = None
-        self._named_hourly: int | None = None
-        """From the refusal of an old node. We then count its quota, which was 0 at `_empty_s`."""
-        self._empty_s = 0.0
 
     async def upload(
         self,
@@ -55,20 +44,12 @@ class Uploader:
             if len(missing) > 1:
                 on_share(sent / total)
             sent += count_uploads([len(blob)])
-            try:
-                await self._client.blobs.put(blob, cid)
-            except Unavailable as fault:
-                if not (named := _HOURLY.search(fault.message)):
-                    raise
-                self._named_hourly, self._empty_s = int(named[1]), trio.current_time()
-                return await self._find_limit(sizes, later_bytes) or Deferred(fault.message)
-            if self._named_hourly:
-                self._empty_s += HOUR_S * count_uploads([len(blob)]) / self._named_hourly
+            await self._client.blobs.put(blob, cid)
         return None
 
     async def _find_limit(self, sizes: Sequence[int], later_bytes: int) -> Deferred | None:
         store = await self._client.blobs.read_room()
-        allowance = store.uploads or self._guess_allowance(store)
+        allowance = store.uploads or UploadAllowance(self._params.blob_bytes_max, store.quota_bytes)
         require_fit(allowance, sizes)
         if wait_s := refill_s(allowance, counted := count_uploads(sizes)):
             total = describe_duration(refill_s(allowance, counted + later_bytes))
@@ -78,12 +59,6 @@ class Uploader:
             self._room_bytes = fair_room(store)
         room = min(allowance.room_bytes, self._room_bytes + sum(sizes))
         return Deferred(FULL_STORE) if store.needed_bytes + sum(sizes) > room else None
-
-    def _guess_allowance(self, store: Retention) -> UploadAllowance:
-        hourly = self._named_hourly
-        hours = min(1, max(0, trio.current_time() - self._empty_s) / HOUR_S)
-        left = math.ceil(hours * (hourly or 0))
-        return UploadAllowance(self._params.blob_bytes_max, store.quota_bytes, hourly, left)
 
 
 async def find_missing(client: Client, blobs: Mapping[Cid, bytes]) -> dict[Cid, bytes]:

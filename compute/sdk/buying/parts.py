@@ -43,14 +43,12 @@ class PartOrders:
     terms: BatchTerms
     tell: Callable[[str], None]
     spool: RowSpool
-    allows_columns: bool = True
     on_step: OnStep = quietly
     """Is told how far the upload of a model has come."""
 
     def __post_init__(self) -> None:
         task, tariff, journal = self.task, self.tariff, self.journal
-        has_columns = self.allows_columns and tariff.version >= 5 and self.spool.has_columns
-        work = describe_work(task, journal, tariff, has_columns=has_columns)
+        work = describe_work(task, journal, tariff, has_columns=self.spool.has_columns)
         self.buyer = load_buyer(journal, work, self.terms, tariff)
         self.driver = Driver(self.client, journal, self.buyer, self, lambda it: self.tell(it.text))
         self._uploader = Uploader(self.client, tariff.params)

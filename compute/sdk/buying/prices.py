@@ -17,7 +17,7 @@ from p2p_aios.params import Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.batches import PART_ROWS_MAX
-from p2p_aios.types.compute import CancelJob, SubmitJob
+from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.confidential import DisputePart, PayParts
 from p2p_aios.types.pretrained import PretrainedBase
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, format_amount
@@ -92,11 +92,6 @@ class JobTariff:
     def receipt_fee(self) -> Amount:
         """What a worker pays to deliver."""
         return Amount(RULEBOOK.fee_min(self.params, UNWRITTEN_BYTES))
-
-    @property
-    def cancel_fee(self) -> Amount:
-        """The most that a buyer pays to cancel one order."""
-        return self.fee(CancelJob(ZERO_HASH)) if self.version == 4 else Amount(0)
 
     @cached_property
     def paying_fee(self) -> Amount:

@@ -10,6 +10,7 @@ from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.offers import (
     DRAWN,
     STARTING_TESTNET,
+    advise_upgrading,
     choose_payment,
     find_takers,
     require_audits,
@@ -108,11 +109,11 @@ async def find_trainers(
     title = base.title if base else "tables"
     if base and named and not base.name:
         title = Path(named).name or named
-    workers = [
-        offer
-        for offer in offers.workers
-        if offer.condition in DRAWN and offer.arithmetic >= TRAINING_ARITHMETIC
-    ]
+    running = [offer for offer in offers.workers if offer.condition in DRAWN]
+    workers = [offer for offer in running if offer.arithmetic >= TRAINING_ARITHMETIC]
+    if len(workers) < TRAINING_SEATS <= len(running):
+        remedy = advise_upgrading([offer for offer in running if offer not in workers])
+        raise Invalid("no_worker", f"a training needs two workers that can train; {remedy}")
     if len(workers) < TRAINING_SEATS:
         raise Invalid(
             "no_worker",

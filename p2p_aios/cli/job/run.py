@@ -166,14 +166,14 @@ def _run(
     draft: str | None = None,
     **options: Any,
 ) -> None:
-    from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch, require_batches
+    from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch
 
     check_quoting(is_quote=flags.is_quote, is_local=flags.is_local)
     price, max_cost = parse_coins(flags.price), parse_coins(flags.max_cost)
     terms = BatchTerms(price, flags.part_rows, flags.window, max_cost, secrecy.terms())
     key = None if flags.is_local else unlock(flags.key, flags.passphrase_file)
     if key is not None:
-        ask(require_batches)  # before a model is downloaded
+        ask(lambda client: client.chain())  # Without a node, no model is downloaded.
     named = (task, flags.sources, flags.model, flags.out, ReadingOptions(**options))
     with ExitStack() as stack:
         with open_phases("opening the input and the model") as phases:

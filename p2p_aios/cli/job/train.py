@@ -174,7 +174,7 @@ def train(
     aios job run train tickets.csv --text text --label topic --base OWNER/NAME -o model
     aios job run train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o model
     """
-    from compute.sdk.trainings import open_training, require_trainings
+    from compute.sdk.trainings import open_training
 
     options, terms = fit.options(label, reading), order.terms(secrecy.terms())
     check_quoting(is_quote=order.is_quote, is_local=is_local)
@@ -182,7 +182,7 @@ def train(
         raise typer.BadParameter("--dataset is checked by the chain, so it does not fit --local")
     signer = None if is_local else unlock(key, passphrase_file)
     if signer is not None:
-        ask(require_trainings)  # before a base is downloaded
+        ask(lambda client: client.chain())  # Without a node, no base is downloaded.
     with ExitStack() as stack:
         with open_phases("reading the input") as phases:
             opening = open_training(

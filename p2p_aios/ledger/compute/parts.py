@@ -40,7 +40,11 @@ DECODED_PARTS_MAX: Final = JOBS_OPEN_MAX
 
 
 def encode_part(part: EnginePart) -> bytes:
-    """Encode the arguments of a part: in the released form, if AIOS 0.13.1 can run it."""
+    """Encode the arguments of a part.
+
+    A batch that has begun with an engine of AIOS 0.13 keeps the form of that release, which its
+    chain and its workers take. New batches have later engines.
+    """
     return legacy_parts.encode_part(part) or schema.encode(part)
 
 

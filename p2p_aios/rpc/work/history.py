@@ -187,7 +187,7 @@ class WorkHistory:
 
 
 def _named(totals: BatchTotals, state: State) -> BatchTotals:
-    """Add what is not stored, so that this program and AIOS 0.13 read each other's index."""
+    """Add the engine and the name of the batch, which the index does not store."""
     part = part_of(state.require(JOBS, totals.id).order)
     return replace(totals, engine=part.spec.engine, batch=part.batch)
 

@@ -11,7 +11,7 @@ import pyarrow.parquet as pq
 import pytest
 import trio
 
-from compute.batch.api import check_output, choose_model, read_rows
+from compute.batch.api import check_output, choose_model, counting_passes, read_rows, tell_share
 from compute.batch.blocks import ROW_BYTES_MAX
 from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
@@ -248,14 +248,9 @@ def test_a_workbook_with_a_date_serial_gives_the_rows_of_the_last_release(tmp_pa
     assert (serial.question, serial.error.code) == (None, "cell_unfit")
 
 
-def test_each_pass_that_checks_the_input_has_its_own_progress(tmp_path, monkeypatch):
-    def note(step, share):
-        if step.startswith("checking the input"):
-            passes.setdefault(step, []).append(share)
-
-    passes, model = {}, write_pretrained(tmp_path / "checking", BERT)
-    (source := tmp_path / "in.jsonl").write_text('{"text": "a text"}\n' * 20)
-    monkeypatch.setattr("p2p_aios.tables.lines.FIRST_BYTES", 100)
-    with open_batch("embed", source, model, tmp_path / "out.jsonl", on_progress=note):
-        assert [*passes][:2] == ["checking the input", "checking the input, pass 2"]
-    assert all(shares == sorted(shares) and shares[0] < 1 for shares in passes.values())
+def test_each_pass_that_checks_the_input_has_its_own_progress():
+    passes = {}
+    with counting_passes("checking", lambda step, share: passes.setdefault(step, []).append(share)):
+        for share in (0, 0.5, 1, 0.2, 1):
+            tell_share(share)
+    assert passes == {"checking": [0, 0.5, 1], "checking, pass 2": [0.2, 1]}

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.csv
 import pytest
 
-from compute.batch import reading, table_parts
+from compute.batch import reading
 from compute.batch.api import ReadingOptions, choose_model, encode_row, read_blocks
 from compute.batch.calculating import answer_rows
 from compute.batch.column_rows import (
@@ -164,14 +164,6 @@ def test_groups_are_read_at_once_only_if_each_is_sound_alone():
         [first[:1], last[:1]],
     ):
         assert decode_even_groups(blobs, [3, 2]) is None
-
-
-@pytest.mark.parametrize("digits", [15, 16])
-@pytest.mark.parametrize("blanks", [0, 7, 24])
-def test_long_numbers_are_found_across_the_searched_pieces(tmp_path, monkeypatch, digits, blanks):
-    monkeypatch.setattr(table_parts, "_SEARCHED_BYTES", 32)
-    (source := tmp_path / "new.csv").write_text(f"a,b\nx{' ' * blanks},{'9' * digits}")
-    assert table_parts.needs_keeping_apart(source, ReadingOptions().table) == (digits == 16)
 
 
 def test_a_row_in_columns_has_the_result_that_a_validator_gets_for_it_alone(model):

@@ -2,7 +2,6 @@
 
 import json
 from dataclasses import replace
-from pathlib import Path
 
 import pandas as pd
 import pytest
@@ -48,10 +47,9 @@ def test_each_text_gets_a_row_and_a_bad_request_only_one(model, tmp_path, form, 
     assert a != b == alone
 
 
-@pytest.mark.parametrize(("text", "reader"), [("a", None), (["a"], None), ("a\n", 2)])
-def test_a_record_names_the_new_rules_only_if_they_matter(model, tmp_path, text, reader):
-    assert "index" not in embed(model, out := tmp_path / "out.csv", a=text)
-    assert json.loads(Path(f"{out}.job.json").read_text()).get("request_reader") == reader
+@pytest.mark.parametrize("text", ["a", ["a"], "a\n"])
+def test_single_texts_get_no_index(model, tmp_path, text):
+    assert "index" not in embed(model, tmp_path / "out.csv", a=text)
 
 
 def test_only_the_first_rules_change_a_text(model, tmp_path):

@@ -155,7 +155,7 @@ def test_a_spec_that_the_release_cannot_name_has_its_own_part_record_and_identit
 
 @pytest.mark.parametrize("name", MODELS)
 def test_a_worker_loads_the_model_that_the_buyer_has_opened(tasks, judge, name):
-    for task in tasks[name].fallbacks:
+    for task in (tasks[name], replace(tasks[name], version=3)):
         loaded = open_engine(task.spec, task.blobs, None)
         assert loaded.spec == task.spec == spec_of(model_of(task.spec))
         assert loaded.model.embedding == task.model.embedding == model_of(task.spec).embedding

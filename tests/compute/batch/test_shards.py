@@ -15,7 +15,6 @@ import trio
 from pyarrow import feather
 
 from compute.batch.api import ReadingOptions, choose_model, read_record
-from compute.batch.reading import has_types_to_keep
 from compute.batch.shard_files import list_shards
 from compute.batch.shards import list_row_folders, open_cells
 from compute.batch.sources import hash_source, name_sources, open_sources
@@ -47,11 +46,11 @@ FRAME = pd.DataFrame(
 DOTTED = FRAME.assign(Joined=[f"{day:%d.%m.%Y}" for day in FRAME.Joined])
 SAVERS = {
     "german.csv": lambda rows, to: DOTTED.loc[rows.index].to_csv(
-        to, sep=";", decimal=",", encoding="cp1252", index=False
+        to, sep=";", decimal=",", index=False
     ),
     "quoted.csv": lambda rows, to: rows.to_csv(to, decimal=",", index=False),
     "semicolons.csv": lambda rows, to: rows.to_csv(to, sep=";", index=False),
-    "wide.tsv": lambda rows, to: rows.to_csv(to, sep="\t", encoding="utf-16", index=False),
+    "wide.tsv": lambda rows, to: rows.to_csv(to, sep="\t", encoding="utf-8-sig", index=False),
     "turned.csv.gz": lambda rows, to: (
         rows.iloc[:, ::-1].rename(columns=str.upper).to_csv(to, index=False)
     ),
@@ -355,12 +354,15 @@ def test_requests_in_shards_are_those_of_one_file(bert, task):
     if task == "embed":
         inputs = zip("aba", ("a", ["b", "c"], "c"), strict=True)
         lines = [json.dumps({"custom_id": id, "body": {"input": own}}) for id, own in inputs]
-    put({"0.jsonl": "", "2.jsonl": lines[0], "10.jsonl": "\n".join(lines[1:]).encode("utf-16")})
+    put({"0.jsonl": "", "2.jsonl": lines[0], "10.jsonl": "\n".join(lines[1:]).encode("utf-8-sig")})
     Path("clean.jsonl").write_text("\n".join(lines))
     clean = run("clean.jsonl", model, task=task)[0]
     assert b"duplicate_custom_id" in clean
     assert run("in", model, task=task)[0] == clean
     assert not differences()
+    put({"11.jsonl": lines[0].replace('"a"', '"ř"').encode("cp1250")})
+    with pytest.raises(Invalid, match=r"11.jsonl, line 1.*--encoding"):
+        run("in", model, task=task)
     put({"11.jsonl": '{"text":"a"}'})
     with pytest.raises(Invalid, match=r"in/11\.jsonl: requests must be"):
         run("in", model, task=task)
@@ -420,13 +422,3 @@ def test_shards_in_s3_are_named_as_there(bert, bucket):
     put({"k=1/bad.parquet": "PAR1"}, bucket)
     with pytest.raises(Invalid, match=f"malformed: {bucket}/k=1/bad.parquet: "):
         run(bucket, bert)
-
-
-@pytest.mark.parametrize("ending", [".json", ".jsonl", ".ndjson"])
-def test_plain_shards_of_json_keep_the_released_reader_with_every_ending(tmp_path, ending):
-    """With another reader, a batch that an earlier release has finished would be bought again."""
-    for name in "ab":
-        (tmp_path / f"{name}{ending}").write_text('{"text": "a text"}\n')
-    with open_sources([str(tmp_path)], "out.csv") as path:
-        assert not has_types_to_keep(path, ReadingOptions())
-        assert has_types_to_keep(path, ReadingOptions(keep=("text",)))

@@ -1,6 +1,7 @@
-"""A batch takes version 4 of its task only if a row needs it, and falls back on older networks."""
+"""A new batch takes the newest engine, or is refused. One that has begun keeps its own."""
 
 import json
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,20 +10,23 @@ import trio
 
 from compute.answers.api import Engine
 from compute.answers.skills import canonical
-from compute.batch.api import choose_model, read_record, write_record
-from compute.engines import list_engines
+from compute.batch.api import RequestReader, choose_model, read_record, write_record
+from compute.engines import TASKS, list_engines
+from compute.pretrained.api import open_base
 from compute.sdk.batches import open_batch
 from compute.verify.batch import verify_job
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.sdk.client import Client
 from p2p_aios.types.answers import ANSWER_VERSION, ModelQuestion
-from p2p_aios.types.compute import JobKind
+from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.engines import ListEngines
-from p2p_aios.types.pretrained import AcceptBases
-from p2p_aios.units import AIOS
-from tests.compute.batch.local_runs import ACTING, PLAIN, chat_line, write_chats
+from p2p_aios.types.pretrained import AcceptBases, AcceptedBases
+from tests.compute.batch.local_runs import ACTING, chat_line, write_chats
 from tests.compute.pretrained.headed import write_classifier, write_reranker
 from tests.compute.pretrained.tiny import BERT, LLAMA, write_pretrained
-from tests.releases.test_exact_pass import accepted, offer, open_chain
-from tests.rpc.world import ALICE, VALIDATOR, WORKER
+from tests.rpc.serving import serving
+from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER, open_solo
 
 NAMES = "a [SEP] <|end|> b"
 
@@ -41,12 +45,12 @@ def files(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(("task", "usual"), [("embed", 2), ("predict", 3), ("rerank", 3)])
 def test_the_name_of_a_token_is_read_as_the_hub_reads_it(task, usual):
-    chosen = None
-    for source, version in ("plain.csv", usual), ("names.csv", 4):
-        with open_batch(task, source, task, "o.jsonl", overwrite=True, chosen=chosen) as batch:
+    for source in ("plain.csv", "names.csv"):
+        with open_batch(task, source, task, "o.jsonl", overwrite=True) as batch:
             batch.run_here()
-        chosen, record = batch.chosen, read_record("o.jsonl")
-        assert (record.spec.engine.task_version, batch.notes) == (version, [])
+        record = read_record("o.jsonl")
+        assert (record.spec.engine.task_version, batch.notes) == (TASKS[task].version, [])
+        assert record.request_reader is max(RequestReader)
         assert not trio.run(verify_job, None, "o.jsonl").differences
 
     model, row = batch.task.model, json.loads(Path("o.jsonl").read_text().splitlines()[1])
@@ -65,53 +69,71 @@ def test_the_name_of_a_token_is_read_as_the_hub_reads_it(task, usual):
     assert difference.startswith("row 2")
 
 
-def test_a_chat_needs_version_4_only_for_a_grammar():
-    task = choose_model("chat", "chat")
-    for line, version in (
-        (chat_line("b", NAMES, tools=[]), 3),
-        (chat_line("b", response_format={"type": "text"}), 3),
-        (chat_line("b", response_format={"type": "json_object"}), 4),
-        (ACTING["schema"], 4),
-        (ACTING["forced"], 4),
+@asynccontextmanager
+async def open_network(model, compute=5):
+    """Yields the chain, a client, and the offer of a worker that lists no engines."""
+    chapters = (
+        replace(it, version=compute) if it.chapter == "compute" else it for it in GENESIS.chapters
+    )
+    bases, bond = AcceptedBases((open_base(model).base.id,)), GENESIS.params.worker_bond_min
+    offer = RegisterWorker(
+        VALIDATOR.address, 4, (JobKind.BATCH,), bond, batches=bases, arithmetic=2
+    )
+    async with (
+        open_solo(replace(GENESIS, chapters=tuple(chapters)), VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url) as client,
     ):
-        source = write_chats(Path("in.jsonl"), chat_line("a"), "no JSON", line)
-        assert task.with_oldest_rules(source, PLAIN).version == version, line
+        await solo.act((VALIDATOR, AcceptBases(bases)), (WORKER, offer))
+        yield solo, client, offer
 
 
-@pytest.mark.parametrize(
-    ("task", "source", "older", "warning"),
-    [("embed", "names.csv", 2, "special token"), ("chat", "schema.jsonl", 3, "less fully")],
-)
-async def test_a_batch_falls_back_until_all_have_upgraded(task, source, older, warning):
-    async def begin(out):
-        with open_batch(task, source, task, out) as batch, trio.CancelScope() as scope:
-            unpaid = (await batch.quote(client, ALICE.address)).unpaid_parts
+async def refuse(client, task, source):
+    with open_batch(task, source, task, "o.jsonl") as batch, pytest.raises(Invalid) as refusal:
+        await batch.run(client, ALICE)
+    assert (await client.account(ALICE.address)).next_nonce == 0
+    return str(refusal.value)
+
+
+@pytest.mark.parametrize(("task", "source"), [("embed", "plain.csv"), ("chat", "schema.jsonl")])
+async def test_a_refusal_names_who_must_upgrade(task, source):
+    older = tuple(replace(it, task_version=min(4, it.task_version)) for it in list_engines())
+    async with open_network(task) as (solo, client, offer):
+        await solo.act((VALIDATOR, ListEngines(older)))
+        validator = f"the validator {format_address(VALIDATOR.address)} must install AIOS"
+        for engines in ((), older):
+            await solo.act((WORKER, replace(offer, engines=engines, capacity=3)))
+            told = await refuse(client, task, source)
+            assert told.startswith("no_worker")
+            assert f"the worker {format_address(WORKER.address)} must install AIOS" in told
+            assert validator in told
+        await solo.act((WORKER, replace(offer, engines=list_engines())))
+        told = await refuse(client, task, source)
+        assert told.startswith("base_not_accepted")
+        assert format_address(WORKER.address) not in told
+        assert validator in told
+
+
+async def test_an_old_chain_takes_no_new_batch():
+    async with open_network("embed", compute=4) as (_, client, _):
+        told = await refuse(client, "embed", "plain.csv")
+    assert "unknown_action: a batch needs version 5 of compute" in told
+
+
+async def test_a_batch_that_has_begun_keeps_its_engine_and_its_orders():
+    async def run(chosen):
+        opening = open_batch("embed", "plain.csv", "embed", "o.jsonl", chosen=chosen)
+        with opening as batch, trio.CancelScope() as scope:
             await batch.run(client, ALICE, on_rows=lambda *_: scope.cancel())
         await solo.finalize()
-        return batch.task.version, unpaid, " ".join(batch.notes)
+        return batch
 
-    bases = accepted(task)
-    worker = replace(offer(JobKind.BATCH, batches=bases), capacity=4)
-    upgraded = replace(worker, arithmetic=2, engines=list_engines())
-    async with open_chain() as (solo, client):
-        await solo.act((VALIDATOR, AcceptBases(bases)))
-        for out, registration, expected, why in (
-            ("a.jsonl", worker, 2, "version 1 of the exact pass"),
-            ("b.jsonl", replace(worker, arithmetic=2), older, "the running workers"),
-            ("c.jsonl", upgraded, older, "too few validators"),
-        ):
-            await solo.act((ALICE, registration))
-            version, _, notes = await begin(out)
-            assert version == expected
-            assert warning in notes
-            assert why in notes
-        await solo.act((VALIDATOR, ListEngines(list_engines())))
-        version, unpaid, notes = await begin("d.jsonl")
-        assert (version, unpaid, warning in notes) == (4, 1, False)
-        for out, expected in ("b.jsonl", older), ("d.jsonl", 4):
-            version, unpaid, notes = await begin(out)
-            assert (version, unpaid, warning in notes) == (expected, 0, expected < 4)
-        dear, cheap = replace(upgraded, price_min=AIOS), replace(worker, arithmetic=2)
-        await solo.act((ALICE, dear), (WORKER, cheap))
-        version, _, notes = await begin("e.jsonl")
-        assert (version, "more than the usual price" in notes) == (older, True)
+    first = replace(choose_model("embed", "embed"), version=2, request_reader=RequestReader.FIRST)
+    async with open_network("embed") as (solo, client, _):
+        begun, resumed = await run(first), await run(None)
+        assert (await client.account(ALICE.address)).next_nonce == 1
+    assert (resumed.task.spec, resumed.task.request_reader) == (
+        begun.task.spec,
+        RequestReader.FIRST,
+    )
+    assert "keeps the engine embed/transformers 2.2" in " ".join(resumed.notes)

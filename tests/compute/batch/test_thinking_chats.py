@@ -1,34 +1,15 @@
-"""A batch has thoughts and samplers in version 5 of its task, and takes that only for them."""
+"""A batch has thoughts and samplers in version 5 of its task."""
 
 import json
 from dataclasses import replace
 
 import trio
 
-from compute.batch.api import choose_model, read_record
+from compute.batch.api import read_record
 from compute.sdk.batches import open_batch
 from compute.verify.batch import verify_job
-from tests.compute.batch.local_runs import PLAIN, chat_line, run_file, write_chats
-from tests.hub.thinkers import ALWAYS, SWITCHED, write_thinker
-
-
-def test_a_batch_needs_version_5_only_for_thoughts_and_samplers(tmp_path):
-    switched, always = (
-        choose_model("chat", str(write_thinker(tmp_path / name, template)))
-        for name, template in (("switched", SWITCHED), ("always", ALWAYS))
-    )
-    earlier = [{"role": "assistant", "content": "Hm</think>4"}, {"role": "user", "content": "?"}]
-    for task, more, version in (
-        (switched, {"top_k": -1, "presence_penalty": 0, "logit_bias": {}}, 3),
-        (switched, {"response_format": {"type": "json_object"}}, 4),
-        (switched, {"messages": earlier}, 5),
-        (switched, {"reasoning_effort": "low"}, 5),
-        (switched, {"repeat_penalty": 1}, 5),
-        (switched, {"top_k": "many"}, 5),
-        (always, {}, 5),
-    ):
-        source = write_chats(tmp_path / "in.jsonl", chat_line("a"), chat_line("b", **more))
-        assert task.with_oldest_rules(source, PLAIN).version == version, more
+from tests.compute.batch.local_runs import chat_line, run_file, write_chats
+from tests.hub.thinkers import ALWAYS, write_thinker
 
 
 def test_a_thought_is_written_and_verified(tmp_path):

@@ -84,10 +84,10 @@ async def test_a_worker_without_data_delivers_and_a_liar_fakes_its_share(tmp_pat
     assert (entry.submitter, entry.cost) == (format_address(ALICE.address), 0)
 
 
-async def test_a_chain_without_batches_is_named_at_the_start(tmp_path):
+async def test_an_old_chain_is_named_at_the_start(tmp_path):
     older = tuple(replace(e, version=2) if e.chapter == "compute" else e for e in FIRST_EDITIONS)
     async with open_rig(tmp_path, chapters=older) as rig:
-        with pytest.raises(Invalid, match="--allow-batch needs version 3 of compute"):
+        with pytest.raises(Invalid, match="a new worker needs version 5 of compute"):
             await contribute(rig.urls[0], CAROL, None, tmp_path / "w", batches=BatchConsent())
 
 

@@ -1,6 +1,6 @@
 """Hand-backs through an operator's node, with several nodes, and on a chain without their rules."""
 
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
@@ -235,7 +235,10 @@ async def test_a_failing_node_is_no_reason(tmp_path, monkeypatch):
 
 async def test_the_price_holds_from_the_adoption_on(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(place, "SETTLED_S", 0.5)
-    async with open_rig(tmp_path, chapters=OLDER) as rig, standalone(rig, rig.urls[0]):
+    async with open_rig(tmp_path, chapters=OLDER) as rig, AsyncExitStack() as stack:
+        bond = rig.solo.chain.params.worker_bond_min
+        await rig.solo.act((CAROL, RegisterWorker(VALIDATOR.address, 1, (JobKind.EVALUATE,), bond)))
+        await stack.enter_async_context(standalone(rig, rig.urls[0]))
         cheap, chain = order_evaluation(rig.solo, 1), rig.solo.chain
         assert await finish(rig, cheap) == []
         (newest,) = (edition for edition in FIRST_EDITIONS if edition.chapter == "compute")
@@ -245,7 +248,7 @@ async def test_the_price_holds_from_the_adoption_on(tmp_path, monkeypatch, caplo
         assert stated(rig) == WorkerTerms(choose_listing(list_engines(), 0).engines, PAYMENT)
         assert contact(rig).key == CAROL.public_key
         assert await finish(rig, cheap) == [DeclineReason.PRICE_TOO_LOW]
-    assert caplog.text.count("--min-price has no effect yet") == 1
+    assert caplog.text.count("keeps its last registration") == 1
 
 
 def test_patience_is_short_after_an_empty_order_and_near_a_deadline():

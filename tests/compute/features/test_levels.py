@@ -113,7 +113,6 @@ def test_only_literal_levels_need_version_3(tmp_path):
     assert features.decode_features(features.encode_features(new), learning=5) == new
     with pytest.raises(Invalid, match=r"features_too_new.*version 5"):
         features.decode_features(features.encode_features(new), learning=4)
-    assert features.fall_back(new, 2) is None
 
 
 @pytest.mark.parametrize("is_strict", [False, True])
@@ -197,10 +196,6 @@ def test_a_new_batch_keeps_long_identifiers_and_an_earlier_one_its_rows(tmp_path
         choose_model("predict", tmp_path / "model"),
         ReadingOptions(keep=("id",)),
     )
-    assert chosen.with_oldest_rules(path, ReadingOptions()).request_reader is RequestReader.SECOND
-    assert chosen.with_oldest_rules(path, options).request_reader is RequestReader.THIRD
-    plain = chosen.with_oldest_rules(tmp_path / "train.csv", options)
-    assert plain.request_reader is RequestReader.FIRST
     for reader in RequestReader:
         last = 1e30 if reader is RequestReader.FIRST else str(10**30 + 1)
         *_, row = read_rows(path, replace(chosen, request_reader=reader), options)

@@ -2,7 +2,6 @@
 
 from contextlib import suppress
 
-from compute.sdk.buying.core import cancelling
 from compute.sdk.buying.core.state import Buyer, Goal, cancelled_batch
 from compute.sdk.buying.outcomes import goes_on, is_open
 from p2p_aios.errors import Invalid
@@ -17,7 +16,6 @@ from tests.sim.buyer.conditions import Bound, Kind
 from tests.sim.buyer.driver import Crashed, Run
 from tests.sim.buyer.effects import Effects
 from tests.sim.buyer.invariants import Invariants, Violation
-from tests.sim.buyer.job import TARIFF
 
 CALM_RUNS_MAX = 4
 """A run may still end with the aftermath of a fault, or at the bound. So many are enough."""
@@ -108,15 +106,14 @@ class User:
         book, height = self.job.journal.read_book(), self.network.height
         going = [work for work in self._find_ordered() if goes_on(work)]
         if self.job.kind is Kind.PUBLIC_TRAINING:
-            entries, due = [*book.pending.values()], cancelling.choose_gainful(going, 0)
+            entries = [*book.pending.values()]
         else:
             entries = [order.entry for order in book.list_open() if order.signed]
-            due = cancelling.choose_parts(going, TARIFF.cancel_fee, book.parts, 0, None)
         undecided = [it for it in entries if self.effects.find_outcome(it, height) is None]
         for entry in undecided:
             with suppress(Invalid):
                 self.node.submit(self.effects.signed[entry.signed])
-        for work in due:
+        for work in going:
             self._send_cancellation(work)
         self.network.wait_blocks(1)
         return not undecided or bool(self.job.choices)

@@ -48,10 +48,6 @@ class EncoderGraphTask(GraphTask):
         if encoder is None or encoder.skill is not skill:
             raise cannot(skill)
 
-    def with_oldest_rules(self, path: Path, options: ReadingOptions) -> Self:
-        reader = self._usual.with_oldest_rules(path, options).request_reader
-        return replace(self, request_reader=reader)
-
     def complete_options(self, path: Path, options: ReadingOptions) -> ReadingOptions:
         return self._usual.complete_options(path, options)
 

@@ -42,7 +42,7 @@ from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.progress import ProgressEvent, ProgressListener
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.client import Client
 from p2p_aios.storage.objects.part_keys import JobKey
 from p2p_aios.types.trainings import TRAINING_SEATS
@@ -84,7 +84,7 @@ class ConfidentialTraining:
         self, client: Client, account: Address, terms: TrainingTerms, *, price_only: bool
     ) -> TrainingQuote:
         """Fix the price of a part, and add up those left. Raises as `FileTraining.quote`."""
-        await require_chapter(client, "compute", 5, "a confidential training")
+        await require_newest(client, "a training", "compute")
         self._choose_journal((await client.chain())[0], account, terms)
         driver, parts, states = await self._open(client, terms, lambda it: self._warn(it.text))
         buyer, course, unordered, payment, fees = driver.buyer, states.course, 0, 0, 0

@@ -13,7 +13,6 @@ The life of an order, whatever it is a part of:
 6. `following` reads its job, and counts its end. `fetching` gets its output.
 7. `results` decides which outputs are checked, and which count.
 8. `settling` pays for a confidential order, demands its output, or accuses its worker.
-9. `cancelling` chooses which orders are worth cancelling.
 
 The policies say which part goes to which worker, and when:
 

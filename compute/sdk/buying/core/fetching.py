@@ -43,7 +43,7 @@ def note_fetched(buyer: Buyer, fetched: Fetched) -> None:
     book, order = buyer.book, buyer.book.orders[fetched.job]
     is_wanted = order.is_unchecked and not order.output
     if is_wanted and buyer.terms.confidential and not order.admits(fetched.output, fetched.blob):
-        # A node of AIOS 0.14.0 may serve it, but it could not be shown in a dispute.
+        # A node may serve it, but it could not be shown in a dispute.
         fault = Unavailable("blob_absent", "an output is larger than a part's", Trait.UNSERVED)
         return note_unfetched(buyer, order.job, fault)
     buyer.fetching.pop(order.job, None)

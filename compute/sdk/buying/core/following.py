@@ -90,8 +90,6 @@ def _note_workers(buyer: Buyer, order: Order, view: JobView) -> None:
         if worker not in buyer.known_faults:
             buyer.known_faults.add(worker)
             buyer.tell(f"{format_address(worker)} has not delivered {name} in time")
-        if buyer.tariff.version < 4:  # Since then, the chain avoids it.
-            buyer.missed_s[worker] = buyer.now_s
     for decline in (declines := view.declined[tracked.declines :]):
         if decline not in buyer.known_faults:
             buyer.known_faults.add(decline)

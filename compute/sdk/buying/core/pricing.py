@@ -56,11 +56,11 @@ def find_workers(
     payment: one of their bonds must cover it. Raises Invalid: `no_worker`, `base_not_accepted`,
     `model_not_accepted`.
     """
-    buyer.offers, version = offers, buyer.tariff.version
+    buyer.offers = offers
     if buyer.terms.confidential:
         workers = readers.find_readers(buyer, offers, payment)
     else:
-        workers = require_workers(buyer.work, version, offers, buyer.book.liars, payment)
+        workers = require_workers(buyer.work, offers, buyer.book.liars, payment)
     fee = buyer.tariff.receipt_fee
     return [replace(offer, price_min=asked_price(offer, fee, account)) for offer in workers]
 
@@ -222,9 +222,8 @@ def _write_training_part(
 def _list_avoided(buyer: Buyer, number: int, workers: Sequence[BatchOffer]) -> tuple[Address, ...]:
     """Where the chain avoids a worker, the order does not: the worker may return meanwhile."""
     wanted = {offer.address for offer in list_present(buyer, workers) or workers}
-    absent = [offer.address for offer in workers if offer.address not in wanted]
-    if buyer.tariff.version >= 4:
-        absent = [address for address in absent if address in buyer.missed_s]
+    missed = (offer.address for offer in workers if offer.address in buyer.missed_s)
+    absent = [address for address in missed if address not in wanted]
     # Declining is free, so a few workers could otherwise use up all orders of a part.
     decliners = wanted & {decline.worker for decline in buyer.declined.get(number, ())}
     unwilling = sorted(decliners) if decliners != wanted else []

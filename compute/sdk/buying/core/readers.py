@@ -3,10 +3,11 @@
 from dataclasses import replace
 
 from compute.sdk.buying.core.state import AVOIDING_S, Buyer
-from compute.sdk.buying.offers import advise_allowing, require_opt_ins, require_workers
+from compute.sdk.buying.offers import advise_allowing, is_outdated, require_opt_ins, require_workers
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import BatchOffer, BatchOffers
+from p2p_aios.sdk.chapters import describe_outdated
 from p2p_aios.types.brought import BROUGHT_MIB_MAX
 from p2p_aios.types.compute import WorkerCondition
 from p2p_aios.units import Address, format_amount
@@ -36,7 +37,7 @@ def find_readers(buyer: Buyer, offers: BatchOffers, payment: int) -> list[BatchO
             buyer.tell(f"{format_address(offer.address)} is off, or has just missed a job")
     offers = replace(offers, workers=fitting)
     try:
-        return require_workers(work, buyer.tariff.version, offers, (), payment)
+        return require_workers(work, offers, (), payment)
     except Invalid as fault:
         if not fitting:
             raise
@@ -73,8 +74,10 @@ def _describe_misfit(buyer: Buyer, worker: Address, offer: BatchOffer | None, pa
         return "has cheated"
     if offer is None:
         return f"is not registered for batches of {buyer.work.title}"
+    if is_outdated(offer.engines, spec.engine):
+        return f"is too old: {describe_outdated('worker', [format_address(worker)])}"
     if offer.contact is None:
-        return "takes no confidential parts until it and its node are upgraded"
+        return "takes no confidential parts"
     if offer.brought_mib < spec.brought_mib:
         return f"needs --brought-mib {spec.brought_mib} or more for this model"
     if not any(listed.covers(spec.engine) for listed in offer.engines):
