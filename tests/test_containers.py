@@ -3,7 +3,7 @@
 import re
 import tomllib
 
-from tests.cli.command_lines import commands_in, fault_in
+from tests.docs.typed_commands import commands_in, fault_in
 from tests.sources import ROOT
 
 

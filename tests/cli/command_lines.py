@@ -1,153 +1,276 @@
-"""Finds the commands in a page, and what today's program would object to in them."""
+"""A command line that works for every command of `aios`, made from what the command asks for."""
 
-import re
-import shlex
+import json
+import sqlite3
 from collections.abc import Iterator
-from functools import cache
-from typing import Any
+from contextlib import closing
+from pathlib import Path
+from typing import Any, Final
 
+import trio
 import typer
 
-from p2p_aios.cli.main import app, hoist
+from compute.features.encoding import format_features, numbered_features
+from compute.models.local_data import save_local_data
+from compute.planning.tasktext import example_task
+from p2p_aios.cli.main import app
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.pkcs8 import encode_pem
+from p2p_aios.node.backup.writing import write_backup
+from p2p_aios.node.chain.local_chain import open_chain
+from p2p_aios.node.folder import NodeFolder, write_node_folder
+from p2p_aios.node.founding import encode_document
+from p2p_aios.sdk.contracts import create_contract
+from p2p_aios.store.chain import ChainStore
+from p2p_aios.store.writer import SerialWriter
+from p2p_aios.types.genesis import chain_id
+from testnet.folder.creation import Asked, prepare
+from testnet.folder.layout import layout_at
+from tests.compute.flower.apps import write_app
+from tests.compute.pretrained.tiny import write_pretrained
+from tests.live.test_gateway_ray import BASE, SHARD, rows
+from tests.node.entries import entry_of
+from tests.pump.datasets import pump
+from tests.rpc.world import ALICE, BOB, GENESIS
 
-END = {"&&", "||", "|", ";", ">", "2>", "&"}
-"""Words that end a command in a shell."""
+ID: Final = "ab" * 32
+SAMPLES: Final[dict[str, str]] = {
+    "PROFILE": "local",
+    "NAME": "alice",
+    "key new NAME": "carol",
+    "HEIGHT|HASH": "0",
+    "key import NAME": "carol",
+    "key import FILE": "bob.pem",
+    "ADDRESS|KEY": "bob",
+    "[ADDRESS|KEY]": "bob",
+    "AMOUNT": "1",
+    "ID": ID,
+    "[ID]": ID,
+    "RAW": "00",
+    "tx wait --timeout": "0.05",  # it waits in vain
+    "tx batch FILE": "transfers.csv",
+    "learn submit FILE": "task.toml",
+    "blob put FILE": "base.bin",
+    "PATH": "base.bin",
+    "--room": "1",
+    "--days": "1",
+    "storage publish FILE": "base.bin",
+    # Others of these commands let the node keep the usual one.
+    "storage rm OBJECT": format_cid(cid_of(b"never stored")),
+    "OBJECT": format_cid(cid_of(BASE)),
+    "READER": "bob",
+    "DATA.npz": "data.npz",
+    "DATA": "data.npz",
+    "TABLE": "table.csv",
+    "INPUT": "table.csv",
+    "INPUT...": "table.csv",
+    "TABLE...": "table.csv",
+    "[TABLE...]": " ".join(f"--site={format_address(key.address)}" for key in (ALICE, BOB)),
+    "--formula": "y ~ x",
+    **{f"study {kind} --out": "result" for kind in ("describe", "regress", "survival", "follow")},
+    **{f"study {kind} --out": "result" for kind in ("train", "flower")},
+    "--time": "x",
+    "--event": "y",
+    "--model": "model",
+    "--label": "y",
+    "--like": "table.csv",
+    "TASK": ID,
+    "model export MODEL": ID,
+    "model import FOLDER": "model",
+    "model publish FOLDER": "model",
+    "model adapt MODEL": "model",
+    "model show MODEL": ID,
+    "model predict MODEL": ID,
+    "model score MODEL": ID,
+    "model fairness MODEL": ID,
+    "model chat MODEL": "tiny",
+    "model pull MODEL": "tiny",
+    "[TABLE]": "table.csv",
+    "fairness audit MODEL": ID,
+    "verify fairness MODEL": ID,
+    "verify job OUTPUT": "table.csv",
+    "--standard": "1",
+    "NUMBER": "1",
+    "--name": "made",
+    "[FOLDER]": "model",
+    "MODEL": "base.bin",
+    "SHARD": "test.bin",
+    "BASE": "base.bin",
+    "UPDATE": "base.bin",
+    "CID": format_cid(cid_of(BASE)),
+    "FOLDER": "newnode",
+    "testnet logs name": "node-0",
+    "testnet kill name": "node-0",
+    "--address": "127.0.0.97:26399",
+    "HOST:PORT": "127.0.0.97:26399",
+    "JOB": ID,
+    "--token-file": "ray.token",
+    "--data": "data.npz",
+    "bench batch --data": "data.npz",
+    "--genesis": "genesis.json",
+    "node init --genesis": "genesis.json",
+    "validator register --owner": "bob",
+    "--task": ID,
+    "--round": "0",
+    "--version": "2",
+    "WORKER": "bob",
+    "APP": "app",
+    "DATE": "2012-01-01",
+    "btc scan snapshot": "utxo.dat",
+    "SOURCE": "shop.db",
+    "DATASET": "dataset",
+    "TARGET": "copy.db",
+    "pump in DATASET": "made",
+    "EPOCH": "0",
+    "contract new FOLDER": "coin",
+    "contract build FOLDER": "contract",
+    "contract test FOLDER": "contract",
+    "FOLDER|FILE": "contract",
+    "CONTRACT": "1",
+    "PROPOSAL": "1",
+    "AGENT": "1",
+    "AGENT...": "model",
+    "agent receipt --hub": "127.0.0.1:0",  # no hub can be there
+    "RECEIPT": "answer.json",
+    "[MESSAGE]": "hello",
+    "[AMOUNT]": "1",
+    "[SCENARIO]...": "partition",
+    "ITEM...": "tea",
+    "OPTION...": "-- --data data.npz",
+    "gov delegate ADDRESS|KEY": "none",  # another one would succeed only once
+    "TITLE": "Title",
+    "yes|no|abstain": "yes",
+    "METHOD": "supply",
+    "[ARGUMENTS]": "1",
+    "--owner": "bob",
+    "--mnist": "mnist",
+    "network found --announce": "127.0.0.1",
+    "ENTRY...": "north.json",
+    "[ENTRY...]": "north.json",
+    "--role": "site",
+    "ADDRESS|KEY...": "bob",
+    "node certificate NAME...": "localhost",
+    "BACKUP": "backup.zip",
+    "CHECKPOINT": "checkpoint.json",
+    "node resume --height": "0",
+    "chapter upgrade --epoch": "9",
+    "OLD": "node.toml",
+    "NEW": "../migrated",
+}
+"""By name or metavar of what is required, where needed after the command's name."""
+OPTIONAL: Final[dict[str, str]] = {
+    "--no-passphrase": "",
+    "--timeout": "2",
+    "--key": "alice",
+    "--layers": "6,8,3",
+    "--count": "1",
+    "--out": "made.bin",
+    "--dir": "net",
+    "--message": "Hi",
+    "--preset": "fast",
+}
+"""Given wherever a command knows them: so that it ends, and writes what it can write."""
+STARTERS: Final = {
+    *("bench", "node run", "testnet up", "testnet demo", "worker head", "worker join"),
+    *(
+        "events follow",
+        "verify supply",
+        "verify epoch",
+        "attack",
+        "econ",
+        "explorer",
+        "testnet train",
+        "testnet qa",
+        "worker attach",
+    ),
+}
+"""Groups and commands that run for long, or wait for events, once nothing hinders them."""
+
+DISKLESS: Final = {
+    *(
+        "bench aggregate",
+        "bench batch",
+        "bench transformer",
+        "bench tuning",
+        "bench committee",
+        "bench settle",
+        "econ sim",
+        "explorer",
+    ),
+    *("events follow", "verify supply", "verify epoch"),
+}
+"""Starters that write no file."""
 
 
-def code_in(text: str) -> Iterator[str]:
-    """Lines of shell in fenced blocks, and spans of inline code."""
-    yield from shell_in(text)
-    yield from spans_in(text)
+def command_lines() -> dict[str, list[str]]:
+    """Arguments by the command's name."""
+    root = typer.main.get_command(app)
+    return dict(_lines(root, typer.Context(root, info_name="aios"), ()))
 
 
-def shell_in(text: str) -> Iterator[str]:
-    for block in re.findall(r"^```sh\n(.*?)^```$", text, re.M | re.S):
-        yield from block.replace("\\\n", " ").splitlines()
+def _lines(command: Any, context: Any, path: tuple[str, ...]) -> Iterator[tuple[str, list[str]]]:
+    if not hasattr(command, "commands"):
+        name = " ".join(path)
+        yield name, [*path, *(word for param in command.params for word in _words(name, param))]
+        return
+    for word in command.list_commands(context):
+        found = command.get_command(context, word)
+        inner = typer.Context(found, info_name=word, parent=context)
+        yield from _lines(found, inner, (*path, word))
 
 
-def spans_in(text: str) -> Iterator[str]:
-    prose = re.sub(r"^```.*?^```$", "", text, flags=re.M | re.S)
-    yield from (span.replace("\n", " ") for span in re.findall(r"`([^`]+)`", prose))
+def _words(command: str, param: Any) -> list[str]:
+    option = next((name for name in param.opts if name.startswith("--")), None)
+    if option is not None and option in OPTIONAL:
+        value = SAMPLES.get(f"{command} {option}", OPTIONAL[option])
+        return [option, value] if value else [option]
+    if option is not None and not param.required and f"{command} {option}" not in SAMPLES:
+        return []
+    asked = option or param.metavar or param.name
+    sample = SAMPLES.get(f"{command} {asked}", SAMPLES.get(asked))
+    assert sample is not None, f"say in SAMPLES what `aios {command}` gets for {asked}"
+    return sample.split() if option is None else [option, sample]
 
 
-def commands_in(line: str) -> Iterator[list[str]]:
-    """Arguments of each `aios` in a line of shell."""
-    for found in re.finditer(r"(?:^|[\s/(])aios (?=[a-z-])", line):
-        words: list[str] = []
-        lexer = shlex.shlex(line[found.end() :], posix=True, punctuation_chars=";&|<>()")
-        lexer.whitespace_split = True
-        try:
-            for word in lexer:
-                if word in END or set(word) <= set(";&|<>()"):
-                    break
-                words.append(word)
-        except ValueError:
-            # An apostrophe of the prose around it.
-            pass
-        yield words
+def is_starter(command: str) -> bool:
+    return command in STARTERS or command.partition(" ")[0] in STARTERS
 
 
-@cache
-def command_at(*names: str) -> Any:
-    """The command `aios NAMES`, or None. To build one takes long."""
-    if not names:
-        return typer.main.get_command(app)
-    group = command_at(*names[:-1])
-    return group.get_command(typer.Context(group), names[-1])
-
-
-def all_commands(*names: str) -> Iterator[tuple[str, Any]]:
-    command = command_at(*names)
-    yield " ".join(("aios", *names)), command
-    for name in command.list_commands(None) if hasattr(command, "commands") else ():
-        yield from all_commands(*names, name)
-
-
-@cache
-def all_options() -> set[str]:
-    parameters = (given for _, command in all_commands() for given in command.params)
-    return {"--help", *(o for given in parameters for o in (*given.opts, *given.secondary_opts))}
-
-
-def fault_in(words: list[str], *, is_whole: bool = False) -> str | None:
-    """What is wrong with a command line, if anything.
-
-    is_whole: whether it is there to be typed, so that nothing may be missing.
-    """
-    names: list[str] = []
-    rest = hoist(words)
-    while True:
-        command = command_at(*names)
-        positional, fault = split(command, rest)
-        if fault is not None:
-            return fault
-        if not hasattr(command, "commands"):
-            lacking = missing(command, positional, rest) if is_whole else None
-            return too_many(command, positional) or lacking
-        if not positional:
-            return None
-        name = positional[0]
-        names.append(name)
-        if command_at(*names) is None:
-            return f"no command {name!r}"
-        rest = rest[rest.index(name) + 1 :]
-
-
-def split(command: Any, words: list[str]) -> tuple[list[str], str | None]:
-    """Words that are no options of `command`, up to a subcommand's name; or an unknown option."""
-    options = {o: p for p in command.params for o in (*p.opts, *p.secondary_opts) if o[0] == "-"}
-    positional: list[str] = []
-    rest = iter(words)
-    for word in rest:
-        if word == "--":
-            return [*positional, *rest], None
-        if not word.startswith("-"):
-            positional.append(word)
-            if hasattr(command, "commands"):
-                break
-            continue
-        name = word.partition("=")[0]
-        if name == "--help":
-            continue
-        if name not in options:
-            return positional, f"no option {name!r}"
-        if not options[name].is_flag and "=" not in word and next(rest, None) is None:
-            return positional, f"no value after {name!r}"
-    return positional, None
-
-
-def missing(command: Any, positional: list[str], words: list[str]) -> str | None:
-    """A required argument or option that the command line leaves out."""
-    if "--help" in words:
-        return None
-    arguments = [p for p in command.params if p.param_type_name == "argument"]
-    if len(positional) < sum(argument.required for argument in arguments):
-        return f"{len(positional)} of the required arguments"
-    for option in command.params:
-        if option.param_type_name == "option" and option.required and not option.envvar:
-            given = {word.partition("=")[0] for word in words}
-            if not given & set(option.opts):
-                return f"no {option.opts[0]}"
-    return None
-
-
-def too_many(command: Any, positional: list[str]) -> str | None:
-    arguments = [p for p in command.params if p.param_type_name == "argument"]
-    if any(argument.nargs == -1 for argument in arguments):
-        return None
-    if len(positional) > sum(argument.nargs for argument in arguments):
-        return f"too many arguments: {positional}"
-    return None
-
-
-def faults_of_commands(text: str) -> dict[str, str]:
-    """What is wrong with each command line of a page."""
-    lines = (words for line in code_in(text) for words in commands_in(line))
-    found = ((" ".join(words), fault_in(words)) for words in lines)
-    # The prose may name an option without its value.
-    faults = {line: fault for line, fault in found if fault and not fault.startswith("no value")}
-    for line in shell_in(text):
-        for words in commands_in(line):
-            if fault := fault_in(words, is_whole=True):
-                faults[" ".join(words)] = fault
-    return faults
+def fill(folder: Path) -> None:
+    """Write what the samples name; `home` beside it has the keys."""
+    (folder / "bob.pem").write_bytes(encode_pem(BOB))
+    (folder / "bob.pem").chmod(0o600)
+    (folder / "transfers.csv").write_text("to,amount\nbob,1\n")
+    (folder / "task.toml").write_text(example_task().replace("[64, 64, 10]", "[6, 8, 3]"))
+    create_contract(folder / "contract")
+    write_pretrained(folder / "tiny")
+    write_app(folder / "app")
+    (folder / "north.json").write_bytes(encode_document(entry_of(0)))
+    (folder / "base.bin").write_bytes(BASE)
+    (folder / "test.bin").write_bytes(SHARD)
+    save_local_data(folder / "data.npz", rows(1))
+    (folder / "table.csv").write_text("x,y\n0.5,0\n1.5,1\n")
+    (folder / "features.json").write_bytes(format_features(numbered_features(1, 2)))
+    (folder / "ray.token").write_text("ab" * 32)
+    (folder / "ray.token").chmod(0o600)
+    (folder / "genesis.json").write_text(json.dumps(schema.to_json(GENESIS)))
+    with closing(sqlite3.connect(folder / "shop.db")) as database:
+        database.execute("CREATE TABLE orders AS SELECT 1 AS id")
+    pump(folder / "shop.db", folder / "dataset")
+    node = NodeFolder(
+        folder / "n",
+        folder / "genesis.json",
+        "/ip4/127.0.0.1/tcp/19645",
+        "127.0.0.1:18645",
+        (),
+        True,
+    )
+    write_node_folder(node)
+    for file in (folder / "n").iterdir():
+        file.rename(folder / file.name)
+    with ChainStore.open(folder / "data" / "chain", chain_id(GENESIS)) as store:
+        trio.run(open_chain, GENESIS, store, SerialWriter())
+    write_backup(folder / "node.toml", folder / "backup.zip", lambda _: None)
+    prepare(layout_at(folder / "net"), Asked(nodes=1, workers=0, has_ray=False))

@@ -18,7 +18,7 @@ from p2p_aios.node.config import NodeConfig
 from p2p_aios.node.folder import NodeFolder, render_config
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.system.settings import Profile
-from tests.cli.command_lines import (
+from tests.docs.typed_commands import (
     all_commands,
     all_options,
     code_in,

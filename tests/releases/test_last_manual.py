@@ -13,8 +13,8 @@ from pkgutil import resolve_name
 import pytest
 
 from p2p_aios.rpc.methods import METHODS
-from tests.cli.command_lines import all_commands, all_options, faults_of_commands, spans_in
 from tests.docs.routes import HUB, NODE, list_routes, without_variables
+from tests.docs.typed_commands import all_commands, all_options, faults_of_commands, spans_in
 from tests.releases import last
 from tests.releases.old_program import unpack_release
 from tests.sources import ROOT
