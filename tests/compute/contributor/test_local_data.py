@@ -3,8 +3,8 @@
 import contextlib
 import io
 import os
+import resource
 import struct
-import tracemalloc
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
@@ -94,21 +94,22 @@ def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("data", "why"),
     [
-        (b"", "it is empty"),
-        (npy(X), "an .npy file with one array"),
-        (b"5.1,3.5,1.4,0.2,0\n" * 9, "text, such as CSV"),
+        (b"", "no .npz file"),
+        (npy(X), "no .npz file"),
+        (b"5.1,3.5,1.4,0.2,0\n" * 9, "no .npz file"),
         (b"\x80\x04\x95 a pickle", "numpy.savez"),
         (GOOD[: len(GOOD) // 2], "damaged or incomplete"),
-        (patched(GOOD, ENCRYPTED, 1), "'x' is encrypted"),
-        (patched(SMALL, METHOD, 9), "'x' has a compression"),  # Deflate64, as Windows writes
-        (patched(GOOD, METHOD, 14), "'x' has a compression"),
+        (patched(GOOD, ENCRYPTED, 1), "numpy.savez"),
+        (patched(SMALL, METHOD, 9), "numpy.savez"),  # Deflate64, as Windows writes
+        (patched(GOOD, METHOD, 14), "numpy.savez"),
         (twice(), "more than one 'x'"),
         (archive(X=X, Y=Y), "no 'x', but 'X', 'Y'"),
-        (archive(x=claiming(f"({2**46},)"), y=Y), "impossible shape"),
-        (archive(x=claiming("(-1, 2)"), y=Y), "impossible shape"),
+        (archive(x=claiming(f"({2**46},)"), y=Y), "damaged"),
+        (archive(x=claiming("(-1, 2)"), y=Y), "damaged"),
         (archive(x=claiming("(999, 2)"), y=Y), "damaged or incomplete"),
+        (archive(x=claiming("(3, 1)"), y=Y), "damaged or incomplete"),
         (archive(x=claiming("(" * 2000), y=Y), "damaged"),
-        (archive(x=X, y=np.array([None, None, None])), "'y' contains object"),
+        (archive(x=X, y=np.array([None, None, None])), "objects, not plain numbers"),
         (archive(x=np.array([["a"]]), y=Y), "'x' contains"),
         (archive(x=X.astype(complex), y=Y), "'x' contains complex"),
         (archive(x=X[0], y=Y), "rows × columns"),
@@ -145,12 +146,17 @@ def test_what_is_no_file(tmp_path: Path, make: Callable[[Path], None], why: str)
 def test_a_claim_costs_no_memory(tmp_path: Path) -> None:
     """A header may name 3 GiB in a file of some hundred bytes."""
     (tmp_path / "data.npz").write_bytes(archive(x=claiming(f"({3 << 18}, {1 << 10})"), y=Y))
-    tracemalloc.start()
-    try:
-        refusal(tmp_path / "data.npz")
-        assert tracemalloc.get_traced_memory()[1] < 8 << 20
-    finally:
-        tracemalloc.stop()
+    peak_kib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    refusal(tmp_path / "data.npz")
+    assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < peak_kib + (8 << 10)
+
+
+def test_an_array_beyond_the_limit_is_not_unpacked(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("p2p_aios.tables.archive.ARRAY_BYTES_MAX", 1 << 12)
+    np.savez_compressed(tmp_path / "data.npz", x=np.zeros((3, 1 << 10)), y=Y)
+    assert "'x' is larger than" in refusal(tmp_path / "data.npz")
 
 
 @given(st.sampled_from([GOOD, SMALL]), st.data())
