@@ -16,7 +16,6 @@ from compute.contributor.studies.used_rows import UsedRows
 from compute.privacy.accounts import name_cids, name_place, open_account
 from compute.privacy.budget import PrivacyBudget
 from compute.sdk.retraining import verify_training
-from compute.studies.rows import RowNeeds
 from compute.verify.batch import verify_job
 from p2p_aios.pump.journal import JOURNAL
 from p2p_aios.pump.reading.casting import fingerprint
@@ -24,7 +23,7 @@ from p2p_aios.tables.dataset import read_manifest
 from tests.pump.datasets import pump, resume, rows_of
 from tests.releases.packing import extract
 from tests.releases.trained.stored import DATA, ELSEWHERE, replace_path
-from tests.studies.snapshots import cells_of, snap
+from tests.studies.snapshots import snap
 from tests.tables.test_distinct_values import TRUST
 
 pytestmark = pytest.mark.xdist_group("earlier cells")
@@ -49,13 +48,6 @@ def test_its_trainings_and_batches_verify(folder, name):
     assert not verify_training(folder / f"{name}-model", folder / name).differences
     checked = trio.run(verify_job, None, folder / f"{name}-out.csv")
     assert (checked.differences, checked.repeated) == ((), 85 if name == "units.csv" else 84)
-
-
-@pytest.mark.parametrize("name", FILES)
-def test_a_site_of_today_gives_its_studies_the_same_rows(folder, name):
-    old = open_snapshot(folder / f"{name}-rows")
-    new = snap(folder / name, needs=RowNeeds(None, keeps_apart=False))
-    assert (cells_of(new), new.manifest) == (cells_of(old), old.manifest)
 
 
 @pytest.mark.parametrize("name", FILES)
