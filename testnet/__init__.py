@@ -17,8 +17,7 @@ Read in this order:
 """
 
 from p2p_aios.system.clashes import refuse_clash
-from p2p_aios.system.support import require_linux, require_support
+from p2p_aios.system.support import require_linux
 
-require_support()
 require_linux("a testnet, an experiment or a migration")
 refuse_clash()

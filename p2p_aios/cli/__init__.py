@@ -14,6 +14,8 @@ Help must stay quick, so commands import heavy libraries only when they run. Not
 package imports it.
 """
 
-from p2p_aios.system.support import require_support
+import sys
 
-require_support()
+# The wheel installs on Windows, too, where the next import would fail without a useful word.
+if sys.platform == "win32":
+    sys.exit("error [system_unsupported]: AIOS needs Linux or macOS; on Windows, use WSL 2")

@@ -1,9 +1,4 @@
-"""Finds a user's module that hides one of our packages, such as a `compute.py` beside a script.
-
-It is imported before `support` has checked the Python, so old ones must be able to read it.
-"""
-
-from __future__ import annotations
+"""Finds a user's module that hides one of our packages, such as a `compute.py` beside a script."""
 
 import os
 import sys

@@ -9,13 +9,9 @@ import os
 import subprocess
 import sys
 import sysconfig
-import tomllib
-from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
-from p2p_aios.system import support
 from p2p_aios.system.memory_file import open_memory_file
 from tests.sources import PACKAGES, ROOT, nodes_of, python_files, shown
 
@@ -54,55 +50,12 @@ runpy.run_module(sys.argv[0], run_name="__main__")
 """
 
 
-def musl(_name):
-    raise OSError(22, "Invalid argument")
-
-
-@pytest.mark.parametrize(
-    ("changed", "words"),
-    [
-        ({}, None),
-        ({"platform": "darwin", "confstr": musl}, None),
-        ({"platform": "darwin", "version_info": (3, 9, 6)}, "this is Python 3.9"),
-        ({"platform": "win32"}, "this is Windows"),
-        ({"version_info": (3, 13, 4)}, "Python 3.14, and this is Python 3.13"),
-        ({"version_info": (3, 15, 0)}, "this is Python 3.15"),
-        ({"confstr": musl}, "musl"),
-        ({"confstr": lambda _: None}, "musl"),
-        ({"confstr": lambda _: "glibc 2.17"}, "this system has glibc 2.17"),
-        ({"release": "3.10.0-1160.el7.x86_64"}, "Linux 3.17 or newer, and this is 3.10"),
-    ],
-)
-def test_the_obstacle_is_named(monkeypatch, changed, words):
-    good = {"platform": "linux", "version_info": (3, 14, 1), "release": "5.15.1-microsoft-WSL2"}
-    system = SimpleNamespace(**good | {"confstr": lambda _: "glibc 2.28"} | changed)
-    system.uname = lambda: system
-    monkeypatch.setattr(support, "sys", system)
-    monkeypatch.setattr(support, "os", system)
-    obstacle = support.find_obstacle()
-    assert obstacle is None if words is None else words in obstacle
-
-
-@pytest.mark.parametrize(
-    "program", ["p2p_aios.cli.main", "testnet", "p2p_aios.cli.worker.commands"]
-)
-def test_programs_refuse_before_they_import_any_library(program):
-    """Without site-packages, as after an installation that has failed."""
-    command = [sys.executable, "-S", "-c", ON_WINDOWS, program]
+def test_on_windows_a_command_refuses_before_it_imports_any_library():
+    command = [sys.executable, "-S", "-c", ON_WINDOWS, "p2p_aios.cli.main"]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     (line,) = ended.stderr.splitlines()
     assert ended.returncode == 1
-    assert line.startswith("error [system_unsupported]: AIOS needs Linux or macOS, and this is Win")
-    ended = subprocess.run([*command, "--json"], cwd=ROOT, capture_output=True, text=True)
-    assert json.loads(ended.stdout)["error"]["code"] == "system_unsupported"
-
-
-def test_the_check_can_be_read_by_the_pythons_that_it_refuses():
-    ast.parse(Path(support.__file__).read_text(), feature_version=(3, 7))
-    (major, first), (_, last) = support.PYTHONS[0], support.PYTHONS[-1]
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    assert project["requires-python"] == f">={major}.{first},<{major}.{last + 1}"
-    assert (ROOT / ".python-version").read_text() == f"{major}.{last}\n"
+    assert line.startswith("error [system_unsupported]: AIOS needs Linux or macOS")
 
 
 def test_what_runs_in_the_environment_of_a_flower_app_can_be_read_by_its_python():
