@@ -9,6 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from rich.filesize import decimal
+
 from compute.exact.transformer.architecture import unsupported
 from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.pretrained.alternatives import instead_of_architecture, nearest_to, suggesting
@@ -37,7 +39,7 @@ from compute.pretrained.model import (
     Pretrained,
     existing_file,
 )
-from compute.pretrained.room import check_memory, check_parameters, describe_size
+from compute.pretrained.room import check_memory, check_parameters
 from compute.pretrained.text import ADDED_TOKENS, TEMPLATE, TOKENIZER, TOOL_TEMPLATE, TextCoder
 from compute.pretrained.weights import find_tensors, tensor_names
 from compute.pretrained.wordpiece import VOCABULARY, is_wordpiece
@@ -149,7 +151,7 @@ def _download(
     if not all((snapshot.folder / file).is_file() for file in files):
         size = sum(snapshot.size(file) or 0 for file in files)
         if parameters_max and size > PARAMETER_BYTES_MAX * parameters_max + HEAD_BYTES_MAX:
-            raise unsupported(f"its {describe_size(size)} exceed {parameters_max:,} parameters")
+            raise unsupported(f"its {decimal(size)} exceed {parameters_max:,} parameters")
         check_memory(size)
         snapshot.check_disk(files)
         if not outline.takes_images and outline.architecture.is_decoder:

@@ -14,8 +14,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from rich.filesize import decimal
+
 from compute.pretrained.config import malformed
-from compute.pretrained.room import describe_size
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import LongStep, OnStep, quietly
 from p2p_aios.system.disk import HASH_BYTES_MAX, trim_cache
@@ -116,7 +117,7 @@ def changed(path: Path) -> Invalid:
 
 def sized_step(what: str, size: int) -> str:
     """Name a step that works through so many bytes."""
-    step = f"{what} ({describe_size(size)})"
+    step = f"{what} ({decimal(size)})"
     return LongStep(step) if size >= LONG_BYTES else step
 
 

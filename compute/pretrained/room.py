@@ -5,6 +5,8 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from rich.filesize import decimal
+
 from compute.exact.transformer.architecture import unsupported
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.system.cores import list_groups, read_setting
@@ -39,8 +41,8 @@ def check_memory(weights_bytes: int) -> None:
     if needed > (present := memory_bytes()):
         raise Unavailable(
             "memory_exhausted",
-            f"this model needs at least {describe_size(needed)} of memory, and this machine "
-            f"allows {describe_size(present)}; choose a smaller or more quantized model",
+            f"this model needs at least {decimal(needed)} of memory, and this machine "
+            f"allows {decimal(present)}; choose a smaller or more quantized model",
             Trait.FULL,
             needed_bytes=needed,
         )
@@ -53,11 +55,6 @@ def check_disk(folder: Path, needed: int) -> None:
     if disk.total and needed > disk.free:  # Some network disks tell no sizes.
         raise Unavailable(
             "disk_full",
-            f"the download needs {describe_size(needed)}, and {existing} has "
-            f"{describe_size(disk.free)} free; delete some files, or set HF_HUB_CACHE",
+            f"the download needs {decimal(needed)}, and {existing} has "
+            f"{decimal(disk.free)} free; delete some files, or set HF_HUB_CACHE",
         )
-
-
-def describe_size(size: int) -> str:
-    """Write bytes in the decimal units in which hubs list their files."""
-    return f"{size / 10**9:,.2f} GB" if size >= 10**9 else f"{size / 10**6:.3g} MB"

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
+from rich.filesize import decimal
 
 from compute.exact.transformer.architecture import unsupported
 from compute.pretrained.brought.document import (
@@ -24,7 +25,6 @@ from compute.pretrained.brought.unpacking import check_travels, head_shapes, unp
 from compute.pretrained.config import PREPROCESSOR, MemoryFile, read_text
 from compute.pretrained.heads import CROSS_ENCODER
 from compute.pretrained.model import Pretrained
-from compute.pretrained.room import describe_size
 from compute.pretrained.stored import FLOAT_TYPES
 from compute.pretrained.text import ADDED_TOKENS, TEMPLATE, TOKENIZER, TOOL_TEMPLATE, TextCoder
 from compute.pretrained.weights import find_tensors
@@ -96,7 +96,7 @@ def name_in_outputs(model: Pretrained) -> str:
 def _check_size(what: str, size: int, size_max: int) -> None:
     if size > size_max:
         raise unsupported(
-            f"its {what} have {describe_size(size)}, and only {describe_size(size_max)} can travel "
+            f"its {what} have {decimal(size)}, and only {decimal(size_max)} can travel "
             "with a job; operators must allow a larger model by its name"
         )
 

@@ -8,6 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from rich.filesize import decimal
+
 from compute.pretrained import downloads
 from p2p_aios.errors import AiosError
 from p2p_aios.frames.folders import DAY_S, KEPT_S_MAX
@@ -57,21 +59,21 @@ def survey_space(home: Path | None, config: Path | None) -> Iterator[Finding]:
     disks: dict[int, Path] = {}
     for place in places:
         if place.size_bytes >= LISTED_BYTES_MIN:
-            size = _describe_size(place.size_bytes)
+            size = decimal(place.size_bytes)
             yield Finding("space", "ok", f"{size} in {place.path}: {place.bound}")
         with suppress(OSError):
             disks.setdefault(place.path.stat().st_dev, place.path)
     for path in disks.values():
         if (free := disk.find_low_space(path)) is not None:
-            detail = f"only {_describe_size(free)} are free on the disk of {path}"
+            detail = f"only {decimal(free)} are free on the disk of {path}"
             yield Finding("space", "warning", detail, "delete what you no longer need there")
 
 
 def _list_home(home: Path | None) -> Iterator[Place]:
     bounds = {
-        "arranged": f"a cache of at most {_describe_size(FOLDER_BYTES_MAX)}",
-        "embeddings": f"a cache of at most {_describe_size(disk.EMBEDDING_BYTES_MAX)}",
-        "hashes": f"a cache of at most {_describe_size(disk.HASH_BYTES_MAX)}",
+        "arranged": f"a cache of at most {decimal(FOLDER_BYTES_MAX)}",
+        "embeddings": f"a cache of at most {decimal(disk.EMBEDDING_BYTES_MAX)}",
+        "hashes": f"a cache of at most {decimal(disk.HASH_BYTES_MAX)}",
         "calls": f"each job goes at most {KEPT_S_MAX // DAY_S} days after its last use",
         "outbox": "each transaction goes when it is final",
         "workers": OF_WORKERS,
@@ -82,7 +84,7 @@ def _list_home(home: Path | None) -> Iterator[Place]:
 
 def _list_kernels() -> Iterator[Place]:
     """Numba uses a folder of its own if it is told to, or cannot write beside the code."""
-    bound = f"compiled kernels, at most {_describe_size(disk.KERNEL_BYTES_MAX)} for each package"
+    bound = f"compiled kernels, at most {decimal(disk.KERNEL_BYTES_MAX)} for each package"
     installed = Path(downloads.__file__).parents[1]
     yield Place(installed, sum(map(disk.measure_bytes, installed.rglob("*.nbc"))), bound)
     caches = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
@@ -92,10 +94,10 @@ def _list_kernels() -> Iterator[Place]:
 
 def _list_models() -> Iterator[Place]:
     with suppress(ImportError):  # Another check has said that a package is missing.
-        downloaded = _describe_size(sum(map(disk.measure_bytes, downloads.list_downloads())))
+        downloaded = decimal(sum(map(disk.measure_bytes, downloads.list_downloads())))
         bound = (
             f"pretrained models; {downloaded} were downloaded for the work of others, and go when "
-            f"they pass {_describe_size(disk.DOWNLOAD_BYTES_MAX)}; the rest is {KEPT}"
+            f"they pass {decimal(disk.DOWNLOAD_BYTES_MAX)}; the rest is {KEPT}"
         )
         yield _measure(downloads.find_cache(), bound)
 
@@ -128,15 +130,15 @@ def _list_node(config: NodeConfig) -> Iterator[Place]:
         "chain": f"{blocks} (store.keep_history_days), and {states} states (store.keep_blocks)",
         "history": "indexes of the chain (rpc.history)",
         "journal": "votes go when their blocks are final",
-        "blobs": f"at most {_describe_size(store.blob_quota_bytes)} (store.blob_quota_bytes), and "
+        "blobs": f"at most {decimal(store.blob_quota_bytes)} (store.blob_quota_bytes), and "
         "half as much of encrypted blobs",
-        "rounds": f"at most {_describe_size(store.round_quota_bytes)} (store.round_quota_bytes)",
+        "rounds": f"at most {decimal(store.round_quota_bytes)} (store.round_quota_bytes)",
     }
     if config.provider is not None:
-        room = _describe_size(config.provider.room_gib << 30)
+        room = decimal(config.provider.room_gib << 30)
         bounds["columns"] = f"at most {room} (provider.room_gib)"
     if config.jobs is not None:
-        room = _describe_size(config.jobs.disk_mib << 20)
+        room = decimal(config.jobs.disk_mib << 20)
         bounds["jobs"] = f"at most {room} (jobs.disk_mib), and each job for {KEPT_DAYS} days"
     for folder in _list_folders(data):
         yield _measure(folder, bounds.get(folder.name, KEPT))
@@ -167,10 +169,4 @@ def _measure(path: Path, bound: str) -> Place:
 
 
 def _describe_logs() -> str:
-    return f"two files of about {_describe_size(disk.LOG_BYTES_MAX)} at most"
-
-
-def _describe_size(size: int) -> str:
-    if size >= 10**9:
-        return f"{size / 10**9:,.1f} GB"
-    return f"{size / 10**6:.1f} MB"
+    return f"two files of about {decimal(disk.LOG_BYTES_MAX)} at most"

@@ -106,7 +106,7 @@ def test_tensors_keep_their_types_across_the_ends_of_blobs(tmp_path, monkeypatch
     with unpack_folder(blobs).open_tensors() as read:
         assert all(read(name).tobytes() == tensor.tobytes() for name, tensor in tensors.items())
     monkeypatch.setattr(packing, "WEIGHT_BYTES_MAX", 10**6)
-    with pytest.raises(Invalid, match="only 1 MB can travel"):
+    with pytest.raises(Invalid, match=r"only 1\.0 MB can travel"):
         pack_folder(open_pretrained(tmp_path))
 
 

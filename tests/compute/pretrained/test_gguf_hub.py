@@ -118,10 +118,10 @@ def test_an_unknown_type_in_the_last_file_is_refused_before_the_download(hub):
 def test_what_does_not_fit_is_refused_before_the_download(hub, monkeypatch, is_gguf):
     name, disk = publish(hub) if is_gguf else NAME, shutil.disk_usage(".")._replace(free=1000)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: disk)
-    with pytest.raises(Unavailable, match=r"disk_full: the download needs 0.\d+ MB"):
+    with pytest.raises(Unavailable, match=r"disk_full: the download needs [\d.]+ kB"):
         open_pretrained(name)
     monkeypatch.setattr(room, "memory_bytes", lambda: 50_000)
-    with pytest.raises(Unavailable, match=r"memory_exhausted.* 0.\d+ MB.*allows 0.05 MB"):
+    with pytest.raises(Unavailable, match=r"memory_exhausted.* [\d.]+ kB.*allows 50.0 kB"):
         open_pretrained(name)
     assert has_only_peeked(hub)
 
@@ -139,7 +139,7 @@ def test_a_worker_downloads_no_more_than_it_has_allowed(hub, monkeypatch, is_ggu
     with pytest.raises(Invalid, match="more than 100 parameters"):
         find_base(replace(wanted, parameters=100), allowed)
     model.weights[0].write_bytes(content * 3)
-    with pytest.raises(Invalid, match="is too long" if is_gguf else "MB exceed"):
+    with pytest.raises(Invalid, match="is too long" if is_gguf else "B exceed"):
         find_base(wanted, allowed)
     assert has_only_peeked(hub)
     model.weights[0].write_bytes(content)
