@@ -279,6 +279,11 @@ def test_text_that_is_not_in_the_named_encoding_is_refused(tmp_path):
             read_table(path, TableOptions(encoding=encoding))
 
 
+def test_utf8_with_an_early_zero_byte_is_read_once_it_is_named(tmp_path):
+    path = save(tmp_path, "town\nBr\0no\n")
+    assert read_table(path, TableOptions(encoding="utf-8")).to_pydict() == {"town": ["Br\0no"]}
+
+
 def test_what_was_assumed_is_told(tmp_path):
     content = "Report\n\n1,é,3.5\n2,b,4\n3,c,$5\n"
     title, header, text = load_table(save(tmp_path, content)).notes
