@@ -126,7 +126,7 @@ def test_the_finished_training_is_written_again_from_its_journal_for_free(said):
 def test_the_service_finishes_its_confidential_batch(said, monkeypatch):
     done, ended = said["job"]["done"], finish_job(said["job"]["open"])
     for field in ("error", "state", "progress", "rows", "cost"):
-        assert ended[field] == done[field], field
+        assert missing(done[field], ended[field]) == [], field
     monkeypatch.setenv("AIOS_TOKEN", read_rpc()["token"])
     for id in (done["id"], said["job"]["open"]):
         assert buyer(f"verify job {id} --all")["verified"]

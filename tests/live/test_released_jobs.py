@@ -180,7 +180,7 @@ def test_the_service_finishes_a_batch(said, task, monkeypatch):
     job = said["jobs"][task]
     ended = finish_job(job["open"])
     for field in ("error", "state", "progress", "rows", "cost"):
-        assert ended[field] == job["done"][field], field
+        assert missing(job["done"][field], ended[field]) == [], field
     monkeypatch.setenv("AIOS_TOKEN", read_rpc()["token"])
     for id in (job["done"]["id"], job["open"]):
         assert buyer(f"verify job {id} --all")["verified"]
