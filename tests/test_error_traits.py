@@ -49,7 +49,6 @@ BY_CODE = {
     "compute/contributor/refusals.py": "lists the causes that may become public",
     "compute/contributor/studies/part.py": "lists the causes after which a last round may leave",
     "compute/contributor/studies/rounds.py": "only the owner's app is tried again",
-    "compute/studies/kinds/flower/settings.py": "says that a later version supports more",
     "compute/studies/scoring/questions.py": "which messages of a model may leave a site",
     "p2p_aios/rpc/jsonrpc/registry.py": "tells a misfit of the schema as one of the parameters",
     "p2p_aios/sdk/transactions.py": "a receipt's code",

@@ -36,15 +36,16 @@ FLOWER_MIN: Final = (1, 22)
 _WATCH: Final = str(Path(__file__).parents[1] / "cluster" / "parent_watch.py")
 """By its path, because the app must not get the search path with which AIOS may be found."""
 
+
 _Blob = Annotated[bytes, Size(0, 1 << 32)]
 
 
 @dataclass(frozen=True, slots=True)
 class HostReply:
+    """What the journal of a superseded study has of its app. A site erases it unread."""
+
     number: int
-    """The caller's, for keeping it."""
     fields: _Blob
-    """A JSON object."""
     arrays: _Blob = field(repr=False)
     state: _Blob = field(repr=False)
 
@@ -79,26 +80,6 @@ class InstalledApp:
         if tuple(map(int, re.findall(rb"\d+", found))) < FLOWER_MIN:
             why = "{} lacks flwr {}.{} or later".format(self.python, *FLOWER_MIN)
             raise environment_missing(self.folder, why)
-
-    def call(
-        self,
-        order: Mapping[str, Any],
-        given: HostReply,
-        scratch: Path,
-        output: Path,
-        check: Callable[[], None] = lambda: None,
-    ) -> HostReply:
-        """For versions 1 and 2 of the algorithm, whose arrays pass through this process.
-
-        given: has the arrays and the state. Raises as `ask`.
-        """
-        with TemporaryDirectory(prefix="app-", dir=scratch) as name:
-            folder = Path(name).absolute()
-            (folder / "arrays").write_bytes(given.arrays)
-            (folder / "state").write_bytes(given.state)
-            fields = self._ask_in(folder, order, output, check)
-            arrays, state = ((folder / name).read_bytes() for name in ("arrays", "state"))
-        return HostReply(given.number, fields, arrays, state)
 
     def take_turn(
         self,

@@ -17,9 +17,6 @@ ACTIONS: Final = {
     "plan": "plans:plan_rounds",
     "turn": "client:take_turn",
     "evaluate": "server:evaluate_result",
-    # Versions 1 and 2 of the algorithm:
-    "record": "plans:record_plan",
-    "step": "client:take_step",
 }
 
 

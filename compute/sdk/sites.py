@@ -5,7 +5,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from compute.studies.registry import KINDS
 from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait
@@ -14,7 +13,7 @@ from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.studies.queries import DescribedSite, GetStudySite, get_site, get_tables
 from p2p_aios.ledger.studies.records import NAME
-from p2p_aios.sdk.chapters import follows_chapter
+from p2p_aios.sdk.chapters import describe_outdated, follows_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types.learning import SubmitTask
@@ -84,17 +83,6 @@ async def check_offered(
         _require(wanted, sorted({name for names in headers for name in names}), "any of the sites")
 
 
-async def find_unupgraded(client: Client, sites: Sequence[StudySite]) -> list[str]:
-    """Name the sites of release 0.13.0, as far as their offers show it: they lack a version 2."""
-    names, revised = [], {kind.name for kind in KINDS if kind.newest > 1 and not kind.is_private}
-    for site in sites:
-        with suppress(Invalid):
-            offer = (await client.read(get_site, GetStudySite(site.address))).offer
-            if {kind.version for kind in offer.kinds if kind.name in revised} == {1}:
-                names.append(site.name)
-    return names
-
-
 async def read_headers(client: Client, sites: Sequence[StudySite], table: str) -> list[set[str]]:
     """The `column_key`s of this table, for each site that has published them."""
     headers = []
@@ -105,18 +93,18 @@ async def read_headers(client: Client, sites: Sequence[StudySite], table: str) -
     return headers
 
 
-async def find_older_sites(
-    client: Client, sites: Sequence[StudySite], kind: StudyKind
-) -> dict[str, int]:
-    """Name the sites that offer only earlier versions of this kind, each with its newest."""
-    older = {}
+async def check_upgraded(client: Client, sites: Sequence[StudySite], kind: StudyKind) -> None:
+    """Raises Invalid(`study_not_offered`) if a site offers only earlier versions of this kind."""
+    outdated = []
     for site in sites:
         with suppress(Invalid):  # The chain will say what a site without an offer lacks.
             offer = (await client.read(get_site, GetStudySite(site.address))).offer
-            versions = [own.version for own in offer.kinds if own.name == kind.name]
+            versions = [offered.version for offered in offer.kinds if offered.name == kind.name]
             if versions and max(versions) < kind.version:
-                older[site.name] = max(versions)
-    return older
+                outdated.append(quoted(site.name))
+    if outdated:
+        why = f"the study needs version {kind.version} of {kind.name}"
+        raise Invalid("study_not_offered", f"{why}, so {describe_outdated('site', outdated)}")
 
 
 async def check_task_offered(client: Client, task: SubmitTask, uploads: Iterable[bytes]) -> None:

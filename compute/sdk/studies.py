@@ -6,7 +6,6 @@ await follow_study(client, id, key)
 saved = await save_study(client, id, key, "odds")      # in `study_folder`
 """
 
-import json
 import math
 import os
 import re
@@ -17,18 +16,17 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from compute.sdk.sites import find_older_sites
+from compute.sdk.sites import check_upgraded
 from compute.sdk.study_columns import check_columns, fit_cohort
 from compute.sdk.study_progress import describe_progress as describe_progress
 from compute.sdk.study_progress import explain_ending as explain_ending
 from compute.sdk.study_progress import fetch_study, follow_study
 from compute.sdk.study_rounds import WAIT_S, check_quorum, check_room, upload_start
 from compute.studies.algorithm import Algorithm
-from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import Definitions, order_cohort
 from compute.studies.options import check_given
 from compute.studies.protocol import message_bytes_needed, steps_asked
-from compute.studies.registry import find_algorithm, find_kind, has_rounds, keeps_apart, reads_types
+from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.rounds.parcels import StartFile
 from compute.studies.rounds.terms import make_terms
 from compute.studies.rows import RowNeeds
@@ -44,11 +42,11 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.studies import queries
 from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.progress import ProgressEvent, ProgressListener, ignore_progress
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_chapter, require_newest
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.sdk.names import find_member, learn_names
 from p2p_aios.system.terminal import escape
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types import studies
 from p2p_aios.types.membership import MemberRole
@@ -112,11 +110,6 @@ class StudyOrder:
         return self.algorithm.attached_bases(self.attachment)
 
 
-StudyNews = ProgressEvent
-StudyListener = ProgressListener
-"""The names of release 0.13.0."""
-
-
 def order_study(
     name: str,
     where: str | None = None,
@@ -134,21 +127,14 @@ def order_study(
     for option in options:
         refuse_unsupported(option, f"`{option}`")
     check_given(name, algorithm.options, options)
-    order = _make_order(algorithm, "", purpose, table, options)
-    return replace(order, cohort=order_cohort(where, derive, order.needs, options))
-
-
-def _make_order(
-    algorithm: Algorithm[Any], cohort: str, purpose: str, table: str, options: Mapping[str, Any]
-) -> StudyOrder:
     made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
     start = attachment if isinstance(attachment, StartFile) else None
     attachment = attachment.attachment if isinstance(attachment, StartFile) else attachment
-    asked = write_settings(settings), cohort, algorithm.needs(settings), attachment
+    asked = write_settings(settings), "", algorithm.needs(settings), attachment
     order = StudyOrder(algorithm.kind, *asked, purpose, table, options, start)
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
-    return order
+    return replace(order, cohort=order_cohort(where, derive, order.needs, options))
 
 
 def choose_kind(
@@ -234,11 +220,12 @@ async def submit_study(
     quorum: so many sites suffice for a round, if all owners allow it. wait_s: how long a step
     waits for the others. Both become `RoundTerms`.
 
-    Raises Invalid, before anything is paid, if a site does not offer this study or a limit is
-    passed; and as `Client.send_and_wait`.
+    Raises Invalid, before anything is paid, if the chain or a site needs an upgrade, if a site
+    does not offer this study, or if a limit is passed; and as `Client.send_and_wait`.
     """
-    check_quorum(order.kind, len(sites), quorum, wait_s)
-    await require_chapter(client, NAME, 1, "a study")
+    check_quorum(order.algorithm, len(sites), quorum, wait_s)
+    await require_newest(client, "a study", NAME)
+    await check_upgraded(client, sites, order.kind)
     interval_s = (await client.params()).block_interval_ms / 1000
     if deadline_s is None:
         blocks = min(math.ceil(DEADLINE_S / interval_s), studies.StudyParameters().blocks_max)
@@ -247,8 +234,7 @@ async def submit_study(
     if budget is None:
         is_private = (await client.read(list_members, NoParameters())).is_private
         budget = Amount(0 if is_private else AIOS * len(sites))
-    order = replace(order, cohort=await fit_cohort(client, order.cohort, sites, order.table, tell))
-    order = await _fit_version(client, order, sites, tell)
+    order = replace(order, cohort=await fit_cohort(client, order.cohort, sites, order.table))
     patience = math.ceil((wait_s or WAIT_S) / interval_s)
     spec = _draft(order, sites, blocks, budget, quorum, patience)
     await check_columns(client, spec, order.needs)
@@ -267,81 +253,6 @@ async def submit_study(
     if order.start is not None:
         await upload_start(client, key, id, order.start, tell)
     return id
-
-
-async def _fit_version(
-    client: Client, order: StudyOrder, sites: Sequence[StudySite], tell: ProgressListener
-) -> StudyOrder:
-    """Order an earlier version if a site has not been upgraded, and say so."""
-    behind = await find_older_sites(client, sites, order.kind)
-    if not behind:
-        return order
-    kind = replace(order.kind, version=min(behind.values()))
-    why = f"version {order.kind.version} of {kind.name} needs an upgrade at {listed([*behind])}"
-    if has_rounds(order.kind):
-        why += ", and version 2 of the network's chapter `studies`"
-    return order_earlier(order, kind, why, tell)
-
-
-def order_earlier(
-    order: StudyOrder, kind: studies.StudyKind, why: str, tell: ProgressListener
-) -> StudyOrder:
-    """Make the same order for an earlier version, and warn of what that lacks.
-
-    Raises Invalid, with `why`, if that version cannot do it.
-    """
-    steps = (step for column in read_cohort(order.cohort).derived for step in column.steps)
-    if ("as.Date",) in steps and not keeps_apart(kind):
-        advice = "leave it out if the dates have no times of day"
-        raise Invalid("study_malformed", f"{why}, and so does as.Date(); {advice}")
-    try:
-        earlier = _make_order(
-            find_algorithm(kind), order.cohort, order.purpose, order.table, order.options
-        )
-    except Invalid as fault:
-        raise Invalid(fault.code, f"{fault.message}; {why}") from None
-    risk = _explain_risk(kind, has_rounds(order.kind))
-    tell(ProgressEvent("note", f"warning: {why}. This study uses version {kind.version}, {risk}"))
-    if order.start is not None:  # Its weights travel in another form.
-        return earlier
-    # The options only show what that version refuses and lacks: since the order was made, its
-    # settings may have been replaced, or the lists and files that the options name.
-    given = json.loads(order.settings)
-    kept = {name: given[name] for name in json.loads(earlier.settings) if name in given}
-    settings = read_settings(earlier.algorithm.settings, json.dumps(kept))
-    if earlier.algorithm.downgrade is not None:
-        settings = earlier.algorithm.downgrade(settings)
-        tell(ProgressEvent("note", "for these sites, the model uses version 1 of the exact pass"))
-    return replace(order, kind=kind, settings=write_settings(settings))
-
-
-def _explain_risk(kind: studies.StudyKind, lacks_rounds: bool) -> str:
-    """Say how an earlier version differs from the newest."""
-    risks = []
-    if lacks_rounds:
-        risks.append(
-            "which has the earlier training and its limits: every site downloads all updates, "
-            "every round waits for all sites, and an error ends the study without a model"
-        )
-    if find_kind(kind.name).runs_app and kind.version > 1:
-        return risks[0]
-    if keeps_apart(kind) and not reads_types(kind):
-        risks.append(
-            "which reads durations and periods as the integers that each site has stored, and "
-            "whose models know no time zone"
-            + ("" if lacks_rounds else ". Tables without such columns give the same result")
-        )
-    else:
-        risks.append(
-            "which can give a wrong result without a warning; the changelog lists the cases"
-        )
-    risk = "; and ".join(risks)
-    if not keeps_apart(kind):
-        risk += (
-            ". It merges identifiers of 16 digits or more and codes with the same label, and "
-            "ignores the codes behind labels, also in as.numeric()"
-        )
-    return risk
 
 
 async def cancel_study(client: Client, key: KeyPair, id: StudyId) -> None:

@@ -2,22 +2,19 @@
 
 from collections.abc import Sequence
 
-from compute.sdk.sites import check_offered, find_unupgraded, read_headers
+from compute.sdk.sites import check_offered, read_headers
 from compute.studies.cohort import read_cohort
 from compute.studies.derived.lineage import find_sources
 from compute.studies.derived.ordering import drop_implied
 from compute.studies.rows import RowNeeds
 from p2p_aios.errors import Invalid
-from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.sdk.client import Client
 from p2p_aios.tables.names import column_key, listed
 from p2p_aios.types.studies import StudySite, SubmitStudy
 
 
-async def fit_cohort(
-    client: Client, text: str, sites: Sequence[StudySite], table: str, tell: ProgressListener
-) -> str:
-    """The cohort for these sites. Raises Invalid: `study_malformed`, `study_column_unfit`."""
+async def fit_cohort(client: Client, text: str, sites: Sequence[StudySite], table: str) -> str:
+    """The cohort for these sites. Raises Invalid(`study_column_unfit`)."""
     cohort = read_cohort(text)
     if not (cohort.derived or cohort.labels):
         return text
@@ -30,16 +27,7 @@ async def fit_cohort(
     if taken := [name for name in named if any(column_key(name) in own for own in headers)]:
         why = f"a site already has a column {listed(taken)}; give the derived column a new name"
         raise Invalid("study_column_unfit", why)
-    if not (older := await find_unupgraded(client, sites)):
-        return drop_implied(text, may_be_column) if len(headers) == len(sites) else text
-    why = f"derived columns and labels (--derive) need an upgrade at {listed(older)}"
-    text = drop_implied(text, may_be_column)
-    if (rest := read_cohort(text)).derived or rest.labels:
-        raise Invalid("study_malformed", why)
-    if len(headers) < len(sites):
-        names = listed([column.name for column in cohort.derived])
-        tell(ProgressEvent("note", f"warning: {why}, so {names} is taken for a column's name"))
-    return text
+    return drop_implied(text, may_be_column) if len(headers) == len(sites) else text
 
 
 async def check_columns(client: Client, spec: SubmitStudy, needs: RowNeeds) -> None:

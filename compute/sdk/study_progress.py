@@ -8,7 +8,7 @@ from typing import Any, Final
 import trio
 
 from compute.studies.protocol import agreed_rules
-from compute.studies.registry import find_algorithm, read_asked
+from compute.studies.registry import find_algorithm, is_superseded, read_asked
 from compute.studies.rounds.progress import RoundProgress, open_progress
 from compute.studies.rounds.terms import ROUND_STEPS, agreed_quorum, explain_waiting
 from compute.studies.rules import DisclosureRules
@@ -177,6 +177,8 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> ProgressEvent
 def _usual_steps(spec: studies.SubmitStudy) -> int | None:
     """The totals decide how many steps a study takes, and only the sites see them."""
     try:
+        if is_superseded(spec.kind):
+            return None
         return find_algorithm(spec.kind).usual_steps(read_asked(spec))
     except Invalid:
         return None

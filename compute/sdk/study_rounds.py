@@ -1,10 +1,10 @@
 """What the submitter of a study with rounds does beside the request."""
 
-from typing import Final
+from typing import Any, Final
 
 import trio
 
-from compute.studies.registry import has_rounds
+from compute.studies.algorithm import Algorithm
 from compute.studies.rounds.parcels import StartFile
 from compute.studies.rounds.terms import count_node_bytes
 from compute.studies.rounds.transfer import RoundSlot
@@ -13,7 +13,7 @@ from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.progress import ProgressEvent, ProgressListener
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.rounds import START_SLOT
-from p2p_aios.types.studies import CancelStudy, StudyId, StudyKind
+from p2p_aios.types.studies import CancelStudy, StudyId
 
 WAIT_S: Final = 600.0
 """So long a step waits for the other sites once a quorum has answered, unless the user says."""
@@ -37,11 +37,11 @@ class TransferLines:
             )
 
 
-def check_quorum(kind: StudyKind, sites: int, quorum: int, wait_s: float | None) -> None:
+def check_quorum(algorithm: Algorithm[Any], sites: int, quorum: int, wait_s: float | None) -> None:
     """Raises Invalid(`wish_malformed`)."""
     if wait_s is not None and not quorum:
         raise Invalid("wish_malformed", "--wait needs --quorum")
-    if quorum and not has_rounds(kind):
+    if quorum and algorithm.plan_rounds is None:
         why = "--quorum is for neural networks and Flower apps; other studies need all sites"
         raise Invalid("wish_malformed", why)
     if quorum and not 2 <= quorum < sites:

@@ -27,7 +27,7 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, TypeVar
 
 from compute.features.document import ColumnType
 from compute.studies.regression.terms import ModelTerms
@@ -66,6 +66,12 @@ class SumQuestion(Protocol):
 
     def measure(self, rows: SiteRows) -> Sequence[int]:
         """The same rows give the same vector. The submitter reads the message of an Invalid."""
+
+
+def refuse_measuring(question: object, rows: SiteRows) -> NoReturn:
+    """The `measure` of a question that only superseded versions ask, which no site serves."""
+    del rows
+    raise AssertionError(f"{type(question).__name__} is only repeated from stored totals")
 
 
 Asking = Generator[SumQuestion, list[int], T]
@@ -160,10 +166,8 @@ class Repeatability(Enum):
     ALWAYS = auto()
     """Sums over fixed rows, with noise that follows from the stored secret. Another machine can
     change only the rounding of a floating-point sum."""
-    ON_THIS_MACHINE = auto()
-    """A seeded training in floating point. Other rounding can switch a unit on for one row."""
     NEVER = auto()
-    """PyTorch, or the owner's own code."""
+    """A training in floating point, PyTorch, or the owner's own code."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,8 +211,6 @@ class Algorithm[Settings]:
     """Why the owner of a site with these rules must decide, if the study names so many sites."""
     checks: Callable[[Settings], DataChecks] | None = None
     """For an exact study of a table, from version 2 on."""
-    downgrade: Callable[[Settings], Settings] | None = None
-    """For an earlier version with an encoder: puts newer settings into its exact pass."""
 
     def checks_of(self, settings: Settings) -> DataChecks | None:
         return self.checks(settings) if self.checks and self.kind.version > 1 else None

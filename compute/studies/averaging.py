@@ -1,7 +1,7 @@
-"""Rounds of federated averaging on a flat vector, from masked sums.
+"""Federated averaging on a flat vector, as the superseded versions of two kinds have it.
 
 FedAvg is that of McMahan et al. (https://arxiv.org/abs/1602.05629), and the server's momentum that
-of Hsu et al. (https://arxiv.org/abs/1909.06335). No server exists: every site runs this.
+of Hsu et al. (https://arxiv.org/abs/1909.06335). It repeats stored studies from their totals.
 
     model = JointWeights(start, len(study.sites), momentum=0.9)
     for _ in range(rounds):
@@ -13,42 +13,24 @@ just wide enough for those sizes. So no value is clipped, and small changes take
 """
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import numpy as np
-from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s
-from compute.studies.algorithm import Asking
+from compute.studies.algorithm import Asking, refuse_measuring
 from compute.studies.ring import SumLayout
-from compute.studies.rows import SiteRows
-from compute.studies.training.summing import bits_for, pack_array, packed_layout, unpack_array
-from p2p_aios.errors import Invalid, invariant
+from compute.studies.training.summing import bits_for, packed_layout, unpack_array
+from p2p_aios.errors import Invalid
 
-ROUND_STEPS: Final = 2
 BLOCK_VALUES: Final = 1 << 16
 ERROR_BITS: Final = 24
 """The mean change is within 2^-24 of the exact one."""
-CHANGE_MAX: Final = float(1 << 24)
-"""Of one value at one site in one round."""
-SHARE_MAX: Final = float(1 << 48)
 _WIDE_BITS: Final = 160
 _POINT: Final = 64
 """The fractional bits of shares and sizes."""
-
-
-@dataclass(frozen=True, slots=True)
-class LocalUpdate:
-    """What a site has made of the joint weights."""
-
-    weights: NDArray[Any]
-    """Flat, of any type of real numbers."""
-    share: float
-    """The site's weight in the mean, such as its rows. With 0, `weights` do not count."""
-    sums: Sequence[int] = ()
-    """Further values to add, as `LocalStep.layout` says."""
 
 
 class LocalStep(Protocol):
@@ -56,10 +38,7 @@ class LocalStep(Protocol):
 
     @property
     def layout(self) -> SumLayout:
-        """Of `LocalUpdate.sums`."""
-
-    def train(self, rows: SiteRows, weights: Float64s, number: int) -> LocalUpdate:
-        """number: of the round, from 1 on. It runs again if the site restarts within the round."""
+        """Of `RoundTotals.sums`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +62,7 @@ class JointWeights:
     _velocity: Float64s | None = field(default=None, repr=False)
 
     def run_round(self, step: LocalStep) -> Asking[RoundTotals]:
-        """Raises Invalid(`update_diverged`), here or at a site."""
+        """Raises Invalid(`update_diverged`)."""
         self.rounds += 1
         training = TrainLocally(step, self.rounds, self.weights)
         share, *rest = yield training
@@ -114,31 +93,7 @@ class TrainLocally:
     def layout(self) -> SumLayout:
         return ((1 + self.blocks, _WIDE_BITS), *self.step.layout)
 
-    def measure(self, rows: SiteRows) -> list[int]:
-        update = self.train(rows)
-        sizes = [update.share * float(np.abs(part).max()) for part in self.changes(update)]
-        return [*map(_fix, [update.share, *sizes]), *update.sums]
-
-    def train(self, rows: SiteRows) -> LocalUpdate:
-        known, update = rows.memo.get(TrainLocally, (None, None))
-        if known is not self:
-            rows.memo.pop(TrainLocally, None)
-            update = self.step.train(rows, self.weights, self.number)
-            invariant(update.weights.shape == self.weights.shape, "training keeps the shape")
-            rows.memo[TrainLocally] = self, update
-        if not 0 <= update.share <= SHARE_MAX:
-            raise _diverged("a site's weight in the mean is negative, or beyond 2^48")
-        trained: LocalUpdate = update
-        return trained
-
-    def changes(self, update: LocalUpdate) -> Iterator[Float64s]:
-        for start in range(0, len(self.weights), BLOCK_VALUES):
-            old = self.weights[start : start + BLOCK_VALUES]
-            change = (update.weights[start : start + BLOCK_VALUES] if update.share else old) - old
-            if not np.abs(change).max() <= CHANGE_MAX:
-                why = "a weight is not finite, or has changed by more than 2^24"
-                raise _diverged(f"in round {self.number}, {why}; lower the learning rate")
-            yield change
+    measure = refuse_measuring
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,15 +111,7 @@ class AddChanges:
     def layout(self) -> SumLayout:
         return ((1, _WIDE_BITS), *packed_layout(self.runs))
 
-    def measure(self, rows: SiteRows) -> list[int]:
-        update = self.training.train(rows)
-        factor, packed = math.ldexp(update.share, self.shift), [_fix(update.share)]
-        for run, change in zip(self.runs, self.training.changes(update), strict=True):
-            values = np.rint(change * factor)
-            if np.abs(values).max() * self.sites >= 1 << run[1] - 1:
-                raise _diverged("a site has trained again after a restart, with other results")
-            packed += pack_array((run,), values.astype(np.int64))
-        return packed
+    measure = refuse_measuring
 
 
 def _mean_change(
@@ -187,10 +134,6 @@ def _mean_change(
     for start, run, total in zip(starts, runs, packed, strict=True):
         change[start : start + BLOCK_VALUES] = unpack_array((run,), [total]) / divisor
     return change
-
-
-def _fix(value: float) -> int:
-    return math.ceil(math.ldexp(value, _POINT))
 
 
 def _diverged(why: str) -> Invalid:

@@ -19,9 +19,9 @@ from p2p_aios.tables.names import column_key, listed, quoted
 CENSUS_STEPS_MAX: Final = 3
 _KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
 _CODED, _RESPELLED = 8, 16
-"""Bits that a site adds to the number of a column's kind, if it has `RowNeeds.keeps_apart`."""
+"""Bits that a site adds to the number of a column's kind."""
 _TYPED: Final = 32
-"""A site adds so many times the number of a column's `ColumnType`, if it has `reads_types`."""
+"""A site adds so many times the number of a column's `ColumnType`."""
 
 
 def take_census(

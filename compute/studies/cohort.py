@@ -4,7 +4,6 @@ The submitter parses the text. Sites get only its structure, and apply it with t
 logic of SQL: a comparison with a missing value is unknown, and so is its negation.
 """
 
-import json
 import math
 import re
 from collections.abc import Callable, Iterator
@@ -104,16 +103,9 @@ def parse_where(text: str) -> Cohort:
         cohort = Cohort(tuple(parser.condition(0)) if parser.ahead else ())
         parser.expect("`and`, `or` or the end", "")
         with suppress(Invalid):
-            if len(write_cohort(cohort).encode()) <= COHORT_BYTES_MAX:
+            if len(write_settings(cohort).encode()) <= COHORT_BYTES_MAX:
                 return cohort
     raise Invalid("where_malformed", "--where is too long; `x in (1, 2)` is shorter than `or`")
-
-
-def write_cohort(cohort: Cohort) -> str:
-    """Without the fields that it does not use, which sites of release 0.13.0 would refuse."""
-    fields = json.loads(write_settings(cohort))
-    used = {name: value for name, value in fields.items() if value or name == "terms"}
-    return json.dumps(used, ensure_ascii=False, separators=(",", ":"))
 
 
 def read_cohort(text: str) -> Cohort:

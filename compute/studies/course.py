@@ -160,8 +160,6 @@ def _conduct(
     cohort: Cohort,
 ) -> Asking[StudyResult]:
     needs = algorithm.needs(settings)
-    if (cohort.derived or cohort.labels) and algorithm.kind.version == 1 and not needs.privacy:
-        raise Invalid("study_malformed", "--derive needs version 2 of this kind of study")
     checked = find_checked(cohort.derived, needs)
     study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version, checked)
     checks = algorithm.checks_of(settings)

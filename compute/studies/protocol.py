@@ -83,7 +83,7 @@ def join_study(
 ) -> JoinStudy:
     """secret: 32 random bytes, which must never serve other rows."""
     mask, cipher = (box_key(derive_key(secret, study, name)) for name in (b"pairs", b"cipher"))
-    join = JoinStudy(study, mask, cipher, _write_rules(rules), key.public_key, Signature(b""))
+    join = JoinStudy(study, mask, cipher, write_settings(rules), key.public_key, Signature(b""))
     return replace(join, signature=key.sign_digest(_join_digest(chain_id, join)))
 
 
@@ -276,11 +276,6 @@ class StudyMember:
 
     def _derive(self, purpose: bytes) -> bytes:
         return derive_key(self._secret, self._study, purpose)
-
-
-def _write_rules(rules: DisclosureRules) -> str:
-    """A site of release 0.14.0 refuses a field that it does not know."""
-    return write_settings(rules).replace(',"absences_max":0', "")
 
 
 def _join_digest(chain_id: Hash, join: JoinStudy) -> Hash:

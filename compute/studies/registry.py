@@ -4,13 +4,13 @@ The folder of a kind is `kinds/NAME`. Each of its modules is imported when it is
 
 - `options` has `OPTIONS`, a dataclass of what a user can ask (see `compute.studies.options`);
 - `algorithm` has `ALGORITHM`, the newest version, with the consent text;
-- `algorithm_v1` and so on have the earlier ones, because a released version never changes;
+- `superseded`, if there are earlier versions, has them as `VERSIONS`, to verify stored studies;
 - `report` has `present(settings, result)`;
 - `checks`, if there is one, has `check(study)` (see `compute.studies.own_tables`).
 """
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,9 +29,7 @@ class Kind:
 
     name: str
     newest: int = 1
-    """New studies get this version. Sites also serve all earlier ones."""
-    merging: int = 0
-    """The versions up to this one read tables without `RowNeeds.keeps_apart`."""
+    """New studies get this version. Sites serve no other."""
     variant_of: str = ""
     """The kind whose command it shares. Its module `options` then has a `VARIANT`."""
     is_private: bool = False
@@ -42,10 +40,6 @@ class Kind:
     """Whether a site calculates for long even with few rows, and so needs a process of its own."""
     is_compiled: bool = False
     """Whether its sites run the loops that `rehearse` compiles."""
-    untyped: int = 0
-    """The versions up to this one read tables without `RowNeeds.reads_types`."""
-    with_rounds: int = 0
-    """From this version on, a study has `SubmitStudy.rounds`. 0: never."""
 
     @property
     def versions(self) -> list[StudyKind]:
@@ -96,43 +90,16 @@ class Kind:
 
 
 KINDS: Final = [
-    Kind("describe", newest=4, merging=2, untyped=3),
-    Kind("regress", newest=4, merging=2, untyped=3),
-    Kind("survival", newest=4, merging=2, untyped=3),
-    Kind("score", newest=4, merging=2, untyped=3),
-    Kind("train", newest=4, merging=2, untyped=3, is_compiled=True),
-    Kind(
-        "train-private",
-        newest=3,
-        merging=1,
-        untyped=2,
-        variant_of="train",
-        is_private=True,
-        is_compiled=True,
-    ),
-    Kind(
-        "train-head",
-        newest=4,
-        merging=2,
-        untyped=3,
-        variant_of="train",
-        is_heavy=True,
-        is_compiled=True,
-    ),
-    Kind(
-        "fedavg", newest=4, merging=2, untyped=3, variant_of="train", is_heavy=True, with_rounds=4
-    ),
-    Kind("flower", newest=3, runs_app=True, is_heavy=True, with_rounds=3),
+    Kind("describe", newest=4),
+    Kind("regress", newest=4),
+    Kind("survival", newest=4),
+    Kind("score", newest=4),
+    Kind("train", newest=4, is_compiled=True),
+    Kind("train-private", newest=3, variant_of="train", is_private=True, is_compiled=True),
+    Kind("train-head", newest=4, variant_of="train", is_heavy=True, is_compiled=True),
+    Kind("fedavg", newest=4, variant_of="train", is_heavy=True),
+    Kind("flower", newest=3, runs_app=True, is_heavy=True),
 ]
-
-
-def list_offered(kinds: Iterable[Kind]) -> tuple[StudyKind, ...]:
-    """List the versions that a site offers of these kinds.
-
-    Those with rounds come last, because a client of 0.14.0 sees only the first 32.
-    """
-    versions = [version for kind in kinds for version in kind.versions]
-    return tuple(sorted(versions, key=has_rounds))
 
 
 def find_kind(name: str, version: int = 1) -> Kind:
@@ -145,36 +112,20 @@ def find_kind(name: str, version: int = 1) -> Kind:
 
 
 def find_algorithm(kind: StudyKind) -> "Algorithm[Any]":
-    """Raises as `find_kind`."""
+    """A superseded version can only read its settings, and repeat its steps from stored totals.
+
+    Raises as `find_kind`.
+    """
     found = find_kind(kind.name, kind.version)
-    part = "algorithm" if kind.version == found.newest else f"algorithm_v{kind.version}"
-    algorithm: Algorithm[Any] = found.load(part).ALGORITHM
+    algorithm: Algorithm[Any] = found.load("algorithm").ALGORITHM
+    if kind.version < found.newest:
+        algorithm = replace(found.load("superseded").VERSIONS[kind.version], kind=kind)
     return algorithm
 
 
 def is_superseded(kind: StudyKind) -> bool:
     """Whether this program has a later version. Raises as `find_kind`."""
     return kind.version < find_kind(kind.name).newest
-
-
-def discloses_more(kind: StudyKind) -> bool:
-    """Whether later versions show less of single people. Raises as `find_kind`."""
-    return kind.version == 1 and is_superseded(kind) and not find_kind(kind.name).is_private
-
-
-def keeps_apart(kind: StudyKind) -> bool:
-    """Tell `RowNeeds.keeps_apart` for this version. Raises as `find_kind`."""
-    return kind.version > find_kind(kind.name).merging
-
-
-def reads_types(kind: StudyKind) -> bool:
-    """Tell `RowNeeds.reads_types` for this version. Raises as `find_kind`."""
-    return kind.version > find_kind(kind.name).untyped
-
-
-def has_rounds(kind: StudyKind) -> bool:
-    """Whether a study of this version has `SubmitStudy.rounds`. Raises as `find_kind`."""
-    return 0 < find_kind(kind.name).with_rounds <= kind.version
 
 
 def read_asked(spec: SubmitStudy) -> Any:

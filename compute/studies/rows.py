@@ -60,18 +60,12 @@ class RowNeeds:
     modules: tuple[str, ...] = ()
     base: PretrainedBase | None = None
     """What it runs on the rows. A site whose owner has not allowed it declines before it joins."""
-    keeps_apart: bool = True
-    """False: the cells are those of release 0.13.1, whose sites may add to the same sums. It rounds
-    long integers, merges codes with one label, has no codebooks, and ignores the rest."""
     categories: tuple[str, ...] = ()
     """Columns of levels or persons. They are text where a table has both 1.1 and 1.10."""
     literal: tuple[str, ...] = ()
     """With `verbatim`: columns whose numbers are always given as they are written."""
     numeric: tuple[str, ...] = ()
     """Columns that give their codes in place of their value labels."""
-    reads_types: bool = True
-    """Whether durations are seconds, and periods text. False: they are their stored integers, as at
-    the sites of release 0.14.0, and the census tells of no type."""
     has_features: bool = False
     """With `verbatim`: durations and periods keep their types, for a finished model to read."""
 
@@ -178,11 +172,8 @@ class SiteRows:
     """The site's own folder, for what outlasts a study."""
     runner: ChunkRunner | None = field(default=None, compare=False, repr=False)
     """The site's Ray cluster, for work other than on `chunks`."""
-    app: Callable[[int, Mapping[str, Any], bytes], tuple[bytes, bytes]] | None = None
-    """From the number of a step, an order for `compute.flower.host` and arrays, to its reply and
-    arrays. The same number gives the same answer."""
     run_app: Callable[[Mapping[str, Any], Path, Path | None, Path], bytes] | None = None
-    """The same for `compute.studies.rounds`, with files: see `InstalledApp.take_turn`."""
+    """Lets the site's Flower app take a turn: see `InstalledApp.take_turn`."""
     repeated: RepeatedIdentifier | None = None
     """Of the offered identifiers, the one that repeats most among these rows."""
     codebooks: Codebooks = field(default_factory=dict)

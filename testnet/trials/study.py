@@ -30,7 +30,7 @@ from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place
 from compute.studies.cohort import Cohort, read_cohort
 from compute.studies.derived.ordering import COMPOUND_NAME, drop_implied
-from compute.studies.registry import find_kind, has_rounds
+from compute.studies.registry import find_kind
 from compute.studies.result import ResultTable
 from compute.studies.rows import ERROR_FILE, CellKind, RowNeeds, match_column
 from compute.studies.settings import write_settings
@@ -72,10 +72,10 @@ class StudyNetwork(LocalNetwork):
     """`column_key`s that all the files are known to have."""
 
     async def run(self, order: StudyOrder, out: Path, key_file: Path | None = None) -> SavedStudy:
-        """key_file: gets the study's key. Raises as `collect_study`."""
+        """key_file: gets the study's key. Raises as `_check_repeatable` and `collect_study`."""
+        _check_repeatable(order, key_file)
         cohort = drop_implied(order.cohort, lambda name: column_key(name) in self.columns)
         order = replace(order, cohort=cohort)
-        order = order if key_file is None else _keeping_steps(order, self.tell)
         id = await studies.submit_study(self.client, self.key, order, self.sites)
         tell, with_steps = partial(_tell_own, self.tell), bool(key_file) or None
         try:
@@ -106,13 +106,11 @@ class StudyNetwork(LocalNetwork):
         return {site.name: file.read_text() for site, file in pairs if file.exists()}
 
 
-def _keeping_steps(order: StudyOrder, tell: ProgressListener) -> StudyOrder:
-    """Nodes drop rounds, so only an earlier version can be repeated with its key."""
-    if not has_rounds(order.kind):
-        return order
-    kind = replace(order.kind, version=find_kind(order.kind.name).with_rounds - 1)
-    why = f"--save-key needs all steps, which version {order.kind.version} does not keep"
-    return studies.order_earlier(order, kind, why, tell)
+def _check_repeatable(order: StudyOrder, key_file: Path | None) -> None:
+    """Raises Invalid(`wish_malformed`)."""
+    if key_file is not None and order.algorithm.plan_rounds is not None:
+        why = "no key can repeat a neural network or a Flower app, because nodes drop its rounds"
+        raise Invalid("wish_malformed", f"{why}; leave out --save-key")
 
 
 def _tell_own(tell: ProgressListener, news: ProgressEvent) -> None:
@@ -131,7 +129,7 @@ def study_tables(
     if sites.keep is None and json.loads(order.settings).get("publishes"):
         why = "with files, --publish needs --keep: a model is published on the chain of its study"
         raise Invalid("wish_malformed", why)
-    order = order if key_file is None else _keeping_steps(order, tell)
+    _check_repeatable(order, key_file)
 
     async def work(interruption: trio.CancelScope) -> SavedStudy | None:
         with interruption:

@@ -74,6 +74,7 @@ def files(tmp_path, monkeypatch):
         ("describe a.csv b.csv -o .", "study_folder_taken", ""),
         ("describe a.csv b.csv -o out --save-key out/key", "wish_malformed", "outside"),
         ("describe a.csv b.csv --save-key a.csv", "wish_malformed", "new file"),
+        ("train a.csv b.csv --label y --model mlp --save-key k", "wish_malformed", "its rounds"),
         ("describe a.csv b.csv --keep .", "testnet_folder_foreign", ""),
         ("regress a.csv other.csv --formula y~x", "unknown_column", "'y' in 'other'"),
         ("regress a.csv b.csv --formula y~x+", "formula_malformed", ""),

@@ -9,21 +9,24 @@ from tests.live.aios_here import AiosHere
 pytestmark = [pytest.mark.slow, pytest.mark.large, needs_flower]
 
 
-def test_an_app_runs_from_its_own_environment_and_its_result_can_be_repeated(tmp_path):
+def test_an_app_runs_from_its_own_environment_and_its_result_can_be_verified(tmp_path):
     code = MESSAGES.replace("10 * (site + 1)", "context.node_config['rows']")
     code = code.replace("[site, 1]", "[site, context.node_config['num-partitions']]")
     app, aios = write_app(tmp_path / "app", code), AiosHere({"AIOS_HOME": str(tmp_path / "home")})
     (app / ".venv").symlink_to(PYTHON.parents[1])
     out, key = tmp_path / "result", tmp_path / "key"
     sites = "--node-config=rows=3", "--node-config=rows=1"
-    options = "--rounds=1", "--run-config=step.size=4", f"--save-key={key}"
+    options = "--rounds=1", "--run-config=step.size=4"
+    status, _, notes = aios.run("study", "flower", app, *sites, "-o", out, f"--save-key={key}")
+    assert (status, out.exists(), key.exists()) == (1, False, False)
+    assert "leave out --save-key" in " ".join(notes.split())
     result = aios("study", "flower", app, *sites, *options, "-o", out)
     metrics = {row["metric"]: row["value"] for row in result["tables"]["metrics"]}
     assert metrics == {"calls": 1, "round": 1, "pair[0]": 0.25, "pair[1]": 2, "seen": 1005}
     assert safetensors.numpy.load_file(out / "model.safetensors")["weight"].tolist() == [[1005, 5]]
     assert "4 examples, as the app counts them, at 2 sites" in (out / "report.html").read_text()
     assert "<svg" in (out / "report.html").read_text()
-    assert aios("verify", "study", out, "--key-file", key)["steps"] == 5
+    assert aios("verify", "study", out)["verified"]
 
 
 def test_evaluate_fn_scores_the_result_and_a_second_study_goes_on_from_it(tmp_path):

@@ -1,5 +1,6 @@
 """A private network that a release has left in the middle of its work goes on with today's program.
 
+Its open studies have superseded versions, so the sites end them.
 Its node and its three sites are real processes. The tests share them, and pass in any order.
 """
 
@@ -33,7 +34,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("stored network")]
 @pytest.fixture(scope="module", params=network.RELEASES)
 def said(request, tmp_path_factory):
     """With `thawed`: what today's commands print before a site runs. And with `again`: a new
-    study, which runs beside the open one, so that their steps share the blocks."""
+    study, after the chain has adopted the newest rules."""
     with ExitStack() as stack:
         said = stack.enter_context(network.unpacked(request.param, tmp_path_factory.mktemp("net")))
         stack.enter_context(network.running_node())
@@ -41,6 +42,7 @@ def said(request, tmp_path_factory):
         thawed["open"] = aios(RESEARCHER, f"study show {said['studies']['open']}")
         thawed["jobs"] = aios(RESEARCHER, "job list")
         stack.enter_context(network.running_sites(*SITES))
+        network.adopt_newest()
         yield said | {"thawed": thawed, "again": submit(QUESTIONS["by a rule"])}
 
 
@@ -82,11 +84,12 @@ def test_the_invitation_works_once():
     assert not succeeds("latecomer", f"init --invite {network.INVITATION}")
 
 
-def test_the_open_study_ends_with_the_right_result_and_needs_no_further_approval(said):
+def test_the_open_study_is_declined_and_the_finished_ones_stay(said):
     before = said["thawed"]["open"]
     assert (before["record"]["step"], len(before["awaited"])) == (OPEN_STEP, 1)
-    assert collect(said["studies"]["open"], "repeated") == nearly(said["results"]["odds"])
-    for folder in ("repeated", "odds", "cohort"):
+    network.check_declined(said["studies"]["open"])
+    assert collect(said["studies"]["by a person"], "fetched") == said["results"]["odds"]
+    for folder in ("fetched", "odds", "cohort"):
         assert aios(RESEARCHER, f"verify study {folder}")["verified"]
 
 
@@ -103,7 +106,9 @@ def test_the_open_batch_ends_and_pays_no_part_twice(said):
 
 def test_the_rule_approves_an_ordinary_request(said):
     study = said["again"]
-    assert collect(study, "again") == nearly(said["results"]["cohort"])
+    again, then = collect(study, "again"), said["results"]["cohort"]
+    assert again["facts"]["rows"] == then["facts"]["rows"]
+    assert again["tables"]["numbers"] == nearly(then["tables"]["numbers"])
     for site in SITES:
         (decision,) = find_request(site, study)["decisions"]
         assert decision["by"].startswith(f"rule {said['printed'][site]['rules'][0]['id']}")
@@ -119,18 +124,10 @@ def test_the_memory_of_used_rows_raises_its_concern(said):
     aios(RESEARCHER, f"study cancel {study}")
 
 
-def test_the_waiting_study_ends_after_its_approval(said):
-    study = said["studies"]["waiting"]
-
-    def is_approved_and_over() -> bool:
-        for site in SITES:
-            if (request := find_request(site, study))["status"] == "waiting":
-                succeeds(site, f"worker approve {request['id']}")  # it may just be filed anew
-        return has_ended(study)
-
-    assert not has_ended(study)
-    wait_for(is_approved_and_over)
-    assert collect(study, "grades")["facts"]["rows"] == 360
+def test_the_waiting_study_ends_and_no_owner_is_asked_any_longer(said):
+    network.check_declined(study := said["studies"]["waiting"])
+    for site in SITES:
+        wait_for(lambda site=site: find_request(site, study)["status"] != "waiting")
 
 
 def test_the_logs_agree_with_the_chain_which_replays(said):

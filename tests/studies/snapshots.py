@@ -13,8 +13,9 @@ from compute.contributor.studies.used_rows import UsedRows
 from compute.sdk.studies import order_study
 from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import order_cohort
-from compute.studies.registry import find_algorithm, keeps_apart, reads_types
 from compute.studies.rows import RowNeeds
+from p2p_aios.codec import schema
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.tables.options import TableOptions
 from tests.studies.local import begin
@@ -30,19 +31,22 @@ def snap(path, where="", needs=ALL, left_out=(), folder=None, derive=None, **opt
     return take_snapshot(folder, origin, KEY, needs, cohort, UsedRows(path.parent / "used"))
 
 
-def run_on_files(paths, name, version=None, **options):
+def run_on_files(paths, name, **options):
     """The result of a study with one site for each file."""
     order, sites = order_study(name, **options), []
-    kind = replace(order.kind, version=version or order.kind.version)
-    needs = replace(order.needs, keeps_apart=keeps_apart(kind), reads_types=reads_types(kind))
-    cohort = read_cohort(order.cohort)
+    needs, cohort = order.needs, read_cohort(order.cohort)
     for path in paths:
         folder, origin = Path(mkdtemp(dir=path.parent)), DataOrigin(path, TableUse(), "")
         snapshot = take_snapshot(folder, origin, KEY, needs, cohort, UsedRows(path.parent / "used"))
         sites.append(replace(snapshot.rows(), attachment=order.attachment))
-    course = begin(find_algorithm(kind), order.asked, len(paths), cohort=cohort)
+    course = begin(order.algorithm, order.asked, len(paths), cohort=cohort)
     list(course.run_locally(sites))
     return course.result
+
+
+def sketch_of(snapshot):
+    """A hash of what the memory of used rows keeps of these rows."""
+    return sha256(schema.encode(snapshot.use.sketches[0])).hex()[:16]
 
 
 def cells_of(snapshot):

@@ -27,6 +27,7 @@ from testnet.trials.checks import run_checks
 from tests.studies import test_score
 from tests.studies.local import OPEN, begin, rows_of, run, trace
 from tests.studies.snapshots import snap
+from tests.studies.superseded import superseded
 from tests.studies.test_false_alarms import find_odd
 from tests.studies.test_tags import NoSettings
 
@@ -63,9 +64,13 @@ def spoilt(*columns):
     return [patients(0), patients(1).assign(**{c: MISTAKES[c][0] for c in columns}), patients(2)]
 
 
-def warnings_of(kind, frames, folder, rules=WILLING, version=2, **options):
+def newest(kind):
+    return find_algorithm(find_kind(kind).versions[-1])
+
+
+def warnings_of(kind, frames, folder, rules=WILLING, version=None, **options):
     """Those of the checks, through files and snapshots."""
-    algorithm = find_algorithm(StudyKind(kind, version))
+    algorithm = superseded(kind, version) if version else newest(kind)
     settings, sites = algorithm.make(**OPTIONS[kind] | options), []
     for site, frame in enumerate(frames):
         frame.to_csv(path := folder / f"{site}.csv", index=False)
@@ -119,7 +124,7 @@ def test_an_error_tells_the_difference_behind_it(tmp_path):
 
 
 def test_no_check_follows_a_refusal_for_lack_of_consent():
-    algorithm = find_algorithm(StudyKind("fedavg", 2))
+    algorithm = newest("fedavg")
     settings = algorithm.make("ill", columns=["bmi"])
     sites = [rows_of(frame, algorithm.needs(settings)) for frame in spoilt("bmi")]
     with pytest.raises(Invalid, match=r"\(--allow-averaging\)$"):
@@ -137,7 +142,7 @@ def test_small_counts_draw_no_warning_and_repeats_name_no_site_without_consent(t
 
 
 def test_the_totals_show_neither_an_unused_identifier_nor_its_site():
-    algorithm = find_algorithm(StudyKind("regress", 2))
+    algorithm = newest("regress")
     settings, states = algorithm.make("days ~ bmi"), set()
     for site, name in enumerate(["mrn", "hiv_patient_id"]):
         sites = [rows_of(frame, algorithm.needs(settings)) for frame in spoilt()]
@@ -150,7 +155,7 @@ def test_the_totals_show_neither_an_unused_identifier_nor_its_site():
 
 @pytest.mark.parametrize("kind", ["regress", "train"])
 def test_reports_show_no_bound_as_if_it_were_the_count_of_incomplete_rows(kind):
-    algorithm, frames = find_algorithm(StudyKind(kind, 2)), spoilt()
+    algorithm, frames = newest(kind), spoilt()
     frames[0]["ill"] = frames[0].ill.mask(frames[0].index == 0)
     result = run(algorithm, settings := algorithm.make(**OPTIONS[kind]), frames)
     assert result.facts["rows_incomplete_below"] == 3
@@ -159,11 +164,10 @@ def test_reports_show_no_bound_as_if_it_were_the_count_of_incomplete_rows(kind):
     assert ("missing values', 'fewer than 3'" in shown) == (kind == "regress")
 
 
-@pytest.mark.parametrize("version", [1, 2])
-def test_a_request_tells_of_the_flag_for_leverage_only_where_it_leaves(version):
-    algorithm = find_algorithm(StudyKind("survival", version))
+def test_a_request_tells_of_the_flag_for_leverage():
+    algorithm = newest("survival")
     said = algorithm.discloses(algorithm.make(**OPTIONS["survival"]), CLOSED)
-    assert ("how many sites have such a row" in said) == (version == 2)
+    assert "how many sites have such a row" in said
 
 
 def test_a_rare_level_gets_no_vote():

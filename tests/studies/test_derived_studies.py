@@ -16,7 +16,7 @@ from compute.studies.derived.conducting import guard_label
 from p2p_aios import study
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS
-from p2p_aios.types.studies import StudyKind, StudySite
+from p2p_aios.types.studies import StudySite
 from testnet.trials.mappings import map_files
 from testnet.trials.study import _check_files
 from testnet.trials.study_network import LocalSites, SiteFile
@@ -122,42 +122,25 @@ def test_the_source_of_a_label_is_no_silent_input(options, left_out, words):
     assert words in facts.warnings[0]
 
 
-def test_a_cohort_without_derived_columns_is_written_as_released():
+def test_a_stored_cohort_without_derived_columns_is_read_and_a_plain_name_derives_none():
     term = '{"operator":">","column":"x","values":["1"],"is_numeric":true}'
-    assert order_study("describe", "x > 1").cohort == f'{{"terms":[{term}]}}'
+    assert read_cohort(order_study("describe", "x > 1").cohort) == read_cohort(
+        f'{{"terms":[{term}]}}'
+    )
     for name in ("follow-up", "time (days)", "time/days", "5-year", "time"):
         assert order_study("survival", time=name, event="dead").cohort == ""
 
 
-@pytest.mark.parametrize(
-    ("version", "header", "derive", "outcome"),
-    [
-        (1, (), None, "column"),
-        (1, ("Time - days",), None, "column"),
-        (1, ("time", "days"), None, "refused"),
-        (1, (), "label(dead) = 'Death'", "refused"),
-        (2, ("time - days",), None, "column"),
-        (2, (), None, "derived"),
-    ],
-)
-def test_an_order_fits_the_release_and_header_of_its_sites(
-    monkeypatch, version, header, derive, outcome
-):
-    async def read_offer(*_):
-        return SimpleNamespace(offer=SimpleNamespace(kinds=[StudyKind("survival", version)]))
-
+@pytest.mark.parametrize(("header", "is_derived"), [(("Time - days",), False), ((), True)])
+def test_an_order_fits_the_header_of_its_sites(monkeypatch, header, is_derived):
     async def read_sites(*_):
         tables = [SimpleNamespace(name="data", columns=header)]
         return {bytes(20): SimpleNamespace(description=SimpleNamespace(tables=tables))}
 
     monkeypatch.setattr(site_queries, "read_sites", read_sites)
-    cohort = order_study("survival", derive=derive, time="time - days", event="dead").cohort
-    asked = SimpleNamespace(read=read_offer), cohort, [StudySite(bytes(20), "north")], "", repr
-    if outcome == "refused":
-        with pytest.raises(Invalid, match="need an upgrade at 'north'"):
-            trio.run(fit_cohort, *asked)
-    else:
-        assert bool(trio.run(fit_cohort, *asked)) == (outcome == "derived")
+    cohort = order_study("survival", time="time - days", event="dead").cohort
+    fitted = trio.run(fit_cohort, None, cohort, [StudySite(bytes(20), "north")], "")
+    assert bool(fitted) == is_derived
 
 
 def test_imputation_and_linkage_are_refused_by_name(frames):

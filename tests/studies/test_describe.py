@@ -10,13 +10,13 @@ from scipy.optimize import LinearConstraint, milp
 
 from compute.studies.descriptive.suppression import bound_small
 from compute.studies.kinds.describe.algorithm import ALGORITHM
-from compute.studies.kinds.describe.algorithm_v1 import ALGORITHM as FIRST
 from compute.studies.kinds.describe.report import present
 from compute.studies.kinds.describe.summaries import ALL, OTHER
 from compute.studies.result import encode_result
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, begin, check_golden, frame_of, rows_of, run, trace
+from tests.studies.superseded import check_totals, report_no_differences, superseded
 
 
 def patients(count, seed=0):
@@ -246,7 +246,7 @@ def lines_of(frame, **options):
     return {name.strip(): cells for name, *cells in table.rows}
 
 
-def test_one_rare_value_leaves_the_names_and_gives_bounds():
+def test_one_rare_value_leaves_the_names_and_gives_bounds(monkeypatch):
     one, two = (
         pd.DataFrame({"x": ["secret"] * rare + ["no"] * (602 - rare), "g": ["a", "b"] * 301})
         for rare in (1, 2)
@@ -255,7 +255,9 @@ def test_one_rare_value_leaves_the_names_and_gives_bounds():
     assert lines["no"] == ["600–601 (99.7–99.8%)", *["299–301 (99.3–100.0%)"] * 2]
     assert lines[OTHER] == ["< 3"] * 3
     assert describe(one, by="g") == describe(two, by="g")
-    before = run(FIRST, FIRST.make(columns="x"), divide(one))
+    first = superseded("describe", 1)
+    report_no_differences(monkeypatch)
+    before = run(first, first.make(columns="x"), divide(one))
     assert before.tables["categories"].rows == [["x", OTHER, ALL, 602, 1]]
 
 
@@ -310,7 +312,6 @@ def test_numeric_is_refused_where_it_cannot_hold():
     assert refusal(describe, patients(30), numeric="sex") == "study_column_unfit"
     assert refusal(describe, patients(30), numeric="nothing") == "unknown_column"
     assert refusal(describe, patients(30), numeric="Stage", by="stage") == "study_malformed"
-    assert refusal(FIRST.make, numeric="stage") == "study_malformed"
 
 
 @pytest.mark.parametrize("values", [30, 180])
@@ -395,5 +396,6 @@ def test_golden_vectors():
     frames[0].loc[:3, "stage"] = 3
     frames[1]["weight"] *= 2.2
     reference = {"column": ["sex"], "level": ["f"], "share": [0.5]}
-    for version in FIRST, ALGORITHM:
-        check_golden("describe", version, version.make(by="sex", reference=reference), frames)
+    first = superseded("describe", 1)
+    check_totals("describe", first, first.make(by="sex", reference=reference), len(frames))
+    check_golden("describe", ALGORITHM, ALGORITHM.make(by="sex", reference=reference), frames)

@@ -12,7 +12,6 @@ from compute.studies.descriptive.moments import Grouping
 from compute.studies.descriptive.ranks import RankScale, rank_in_bins
 from compute.studies.kinds.describe import comparisons
 from compute.studies.kinds.describe.algorithm import ALGORITHM
-from compute.studies.kinds.describe.algorithm_v1 import ALGORITHM as FIRST
 from compute.studies.kinds.describe.report import present
 from compute.studies.result import ResultTable, StudyResult
 from p2p_aios.errors import Invalid
@@ -218,8 +217,6 @@ def test_labels_and_the_order_of_levels():
 def test_refusals():
     with pytest.raises(Invalid, match="--by"):
         ALGORITHM.needs(ALGORITHM.make(tests=True))
-    with pytest.raises(Invalid, match="--tests"):
-        FIRST.make(by="arm", tests=True)
 
 
 def test_golden_vectors():

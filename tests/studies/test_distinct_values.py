@@ -18,7 +18,7 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StudyKind
 from tests.studies.local import frame_of
-from tests.studies.snapshots import cells_of, run_on_files, snap
+from tests.studies.snapshots import cells_of, run_on_files, sketch_of, snap
 from tests.studies.test_derived import PRIVACY
 from tests.studies.test_score import line
 
@@ -91,11 +91,10 @@ def test_persons_stay_apart(tmp_path, spell, suffix):
     pd.testing.assert_frame_equal(frame_of(long, "coefficients"), frame_of(short, "coefficients"))
 
 
-def test_long_numbers_are_levels_of_their_own_except_in_version_2(tmp_path):
+def test_long_numbers_are_levels_of_their_own(tmp_path):
     wards = [10**17 + n for n in range(3)]
     files = write_sites(tmp_path, ROWS.assign(ward=wards * 80))
     assert levels_of(run_on_files(files, "describe"), "ward") == [*map(str, wards)]
-    assert levels_of(run_on_files(files, "describe", version=2), "ward") == ["1e+17"]
     for privacy in (None, PRIVACY):
         needs = RowNeeds(("ward",), privacy=privacy)
         cells = cells_of(snap(files[0], f"ward == {wards[1]}", needs))
@@ -136,12 +135,6 @@ def test_codes_order_tables_and_rank_tests(surveys):
     for name in ("trust", "health"):
         expected = mannwhitneyu(*(codes for _, codes in ROWS.groupby("arm")[name]))
         assert rank_tests(result)[name] == pytest.approx(expected.pvalue)
-
-
-def test_version_2_reads_labels_as_its_other_sites_do(surveys):
-    result = run_on_files(surveys, "describe", version=2, derive="n = as.numeric(health)")
-    assert levels_of(result, "trust") == ["..", "Fully", "Not at all"]
-    assert (levels_of(result, "health"), levels_of(result, "n")) == (sorted(HEALTH), [])
 
 
 def test_codes_choose_reference_and_outcome_unless_the_words_do(surveys, tmp_path):
@@ -197,21 +190,20 @@ def test_a_site_with_labels_but_no_codes_is_noticed(surveys, tmp_path):
 def test_the_memory_of_used_rows_knows_a_row_in_every_reading(surveys, tmp_path):
     rows = TWO_SPELLINGS.assign(ward=10**17 + ROWS.index, born="1960-01-01 10:00:00.5")
     apart = RowNeeds(None, categories=("section",), numeric=("health",))
-    for path in (surveys[0], write_sites(tmp_path, rows)[0]):
-        assert (
-            snap(path, needs=apart).use == snap(path, needs=RowNeeds(None, keeps_apart=False)).use
-        )
+    # As the studies of release 0.13.1 have read and stored them.
+    stored = {surveys[0]: "395a44e9388283d0", write_sites(tmp_path, rows)[0]: "7e3a6f6fab006865"}
+    for path, sketch in stored.items():
+        assert sketch_of(snap(path, needs=apart)) == sketch_of(snap(path)) == sketch
 
 
 @pytest.fixture
 def score(monkeypatch):
-    def count_classes(files, label, version):
+    def count_classes(files, label):
         model = line(len(label.classes))
         model = replace(model, features=stamp_features(replace(model.features, label=label)))
         monkeypatch.setattr(
             "compute.studies.kinds.score.algorithm.load_model", lambda *_, **__: model
         )
-        find_algorithm(StudyKind("score", version)).make("m")
         result = run_on_files(files, "score", model="m", derive="x = y + 1")
         return [*frame_of(result, "confusion").rows]
 
@@ -220,12 +212,10 @@ def score(monkeypatch):
 
 def test_a_model_is_scored_on_the_classes_that_it_has_learned(surveys, tmp_path, score):
     merged = ClassLabel("trust", ("..", "Fully", "Not at all"))
-    assert score(surveys, merged, 2)[0] == ROWS.trust.between(2, 6).sum()
+    assert score(surveys, merged)[0] == ROWS.trust.between(2, 6).sum()
     literal = ClassLabel("section", ("1.1", "1.10"), is_literal=True)
     files = write_sites(tmp_path, ROWS.assign(section=["1.1"] * 100 + ["1.10"] * 140))
-    assert score(files, literal, 3) == [100, 140]
-    with pytest.raises(Invalid, match="version 3 of the features"):
-        score(files, literal, 2)
+    assert score(files, literal) == [100, 140]
 
 
 def test_a_training_holds_back_long_identifiers_and_warns_of_merged_numbers(tmp_path):
@@ -238,7 +228,7 @@ def test_a_training_holds_back_long_identifiers_and_warns_of_merged_numbers(tmp_
 def test_a_private_training_keeps_long_identifiers_apart(tmp_path):
     path, _ = write_sites(tmp_path, ROWS.assign(patient=10**18 + ROWS.index // 2))
     options = {"label": "outcome", "person": "patient", "public": path, "epsilon": 1}
-    algorithm = find_algorithm(StudyKind("train-private", 2))
+    algorithm = find_algorithm(StudyKind("train-private", 3))
     settings, start = algorithm.make(**options)
     features = decode_features(schema.decode(AttachedStart, start, len(start)).features)
     rows = PrivateReader(settings, features).read(

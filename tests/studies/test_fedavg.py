@@ -14,10 +14,8 @@ import pytest
 from compute.export.model import load_model
 from compute.sdk.publishing import read_statement
 from compute.sdk.studies import choose_kind, order_study
-from compute.studies.course import StudyCourse
-from compute.studies.kinds.fedavg import algorithm_v3, planned
+from compute.studies.kinds.fedavg import planned
 from compute.studies.kinds.fedavg.algorithm import ALGORITHM
-from compute.studies.ring import add_vectors
 from compute.studies.training.outcome import unpack_outcome
 from compute.verify.study import verify_study
 from p2p_aios import study
@@ -29,7 +27,6 @@ from tests.studies.local import OPEN, begin, check_golden, frame_of, rows_of, ru
 from tests.studies.trained import PATIENTS, WILLING, patients, save_training
 
 AVERAGING = replace(OPEN, allows_averaging=True)
-THIRD = algorithm_v3.ALGORITHM
 CNN = "tests.compute.torch_nets:cnn"
 needs_torch = pytest.mark.skipif(not find_spec("torch"), reason="needs the extra `torch`")
 needs_peft = pytest.mark.skipif(not find_spec("peft"), reason="needs the extra `transformers`")
@@ -60,17 +57,6 @@ def bars(rows=120, seed=0):
     x += np.arange(64) // 6 == y[:, None]
     x[:, -1] = 0
     return pd.DataFrame(x, columns=[f"column_{n + 1}" for n in range(64)]).assign(y=y)
-
-
-def repeat_without_torch(folder, key):
-    """In a process that can import no part of PyTorch, and knows no base."""
-    code = (
-        "import sys; sys.modules.update(dict.fromkeys(['torch', 'transformers', 'peft']))\n"
-        "from compute.verify.study import verify_study\n"
-        "found = verify_study(sys.argv[1], key=bytes.fromhex(sys.argv[2]))\n"
-        "assert found.steps and not found.differences, found"
-    )
-    subprocess.run([sys.executable, "-c", code, folder, key.hex()], cwd=ROOT, check=True)
 
 
 def test_an_mlp_learns_what_no_linear_model_can_and_keeps_its_best_round():
@@ -111,19 +97,21 @@ def test_momentum_changes_all_rounds_but_the_first():
 
 
 def test_stored_totals_give_the_same_model_on_every_machine():
-    for algorithm, more in ((THIRD, {}), (ALGORITHM, {"optimizer": "scaffold"})):
-        settings = algorithm.make("ill", hidden=[3], rounds=3, server_momentum=0.5, **more)
-        check_golden("fedavg", algorithm, settings, PATIENTS, rules=AVERAGING, is_exact=False)
+    settings = ALGORITHM.make(
+        "ill", hidden=[3], rounds=3, server_momentum=0.5, optimizer="scaffold"
+    )
+    check_golden("fedavg", ALGORITHM, settings, PATIENTS, rules=AVERAGING, is_exact=False)
 
 
-def test_sites_that_forget_everything_after_each_step_give_the_same_result():
-    settings = THIRD.make("ill", hidden=[4], rounds=2)
-    course: StudyCourse = begin(THIRD, settings, 3, AVERAGING)
-    while course.question is not None:
-        sites = enumerate(sites_of(PATIENTS, settings))
-        vectors = [(course.measure(replace(rows, site=site)), True) for site, rows in sites]
-        course.step(add_vectors(course.vector_bytes, vectors))
-    assert course.result.documents == run(THIRD, settings, PATIENTS, rules=AVERAGING).documents
+def verify_without_torch(folder):
+    """In a process that can import no part of PyTorch, and knows no base."""
+    code = (
+        "import sys; sys.modules.update(dict.fromkeys(['torch', 'transformers', 'peft']))\n"
+        "from compute.verify.study import verify_study\n"
+        "found = verify_study(sys.argv[1])\n"
+        "assert not found.differences, found"
+    )
+    subprocess.run([sys.executable, "-c", code, folder], cwd=ROOT, check=True)
 
 
 def test_too_few_held_back_rows_hide_the_losses_too():
@@ -208,27 +196,25 @@ def test_lora_takes_only_an_encoder_of_texts(tmp_path):
             order_options({"model": "lora", "base": base, "text": "note", **more})
 
 
-@pytest.mark.parametrize("version", [3, 4])
-def test_the_folder_of_an_mlp_can_be_verified_and_published(tmp_path, version):
-    rules, repeats = replace(WILLING, allows_averaging=True), version == 3
-    asked = {"kind": "fedavg", "version": version, "with_steps": repeats, "publish": True}
-    saved, key = save_training(tmp_path / "mlp", rules=rules, **asked)
-    found = verify_study(saved.folder, key=key if repeats else None)
-    assert (found.differences, found.steps) == ((), saved.steps - 3 if repeats else 0)
+def test_the_folder_of_an_mlp_can_be_verified_and_published(tmp_path):
+    rules = replace(WILLING, allows_averaging=True)
+    saved, _ = save_training(tmp_path / "mlp", rules=rules, kind="fedavg", publish=True)
+    found = verify_study(saved.folder)
+    assert (found.differences, found.steps) == ((), 0)
     assert read_statement(saved.folder)[0].model.layers == (5, 64, 2)
     assert "Loss on held-back rows, by round" in (saved.folder / "report.html").read_text()
     assert (saved.folder / "model.onnx").is_file()
 
 
 @needs_torch
-def test_a_module_gets_an_array_as_it_is_and_is_repeated_without_pytorch(tmp_path):
+def test_a_module_gets_an_array_as_it_is_and_is_verified_without_pytorch(tmp_path):
     asked = {"label": "y", "module": CNN, "rounds": 3, "epochs": 4, "server_momentum": 0.5}
     frames = [bars(rows, rows) for rows in (40, 120, 200)]
     sites = sites_of(frames, ALGORITHM.make(**asked), modules=frozenset({CNN}))
-    folder, asked["version"] = tmp_path / "cnn", 3
-    _, key = save_training(folder, sites, kind="fedavg", rules=AVERAGING, with_steps=True, **asked)
+    folder = tmp_path / "cnn"
+    save_training(folder, sites, kind="fedavg", rules=AVERAGING, **asked)
     assert load_model(folder, allow_modules=[CNN]).score(bars(), bars().y) > 0.9
-    repeat_without_torch(folder, key)
+    verify_without_torch(folder)
 
 
 @needs_torch
@@ -260,7 +246,7 @@ def test_a_mask_stays_and_values_that_fixed_point_cannot_hold_are_named():
 
 
 @needs_peft
-def test_lora_learns_texts_and_is_repeated_without_its_base(tmp_path):
+def test_lora_learns_texts_and_is_verified_without_its_base(tmp_path):
     # No other test has opened a base with this id.
     base = str(write_pretrained(tmp_path / "bert", BERT | {"max_position_embeddings": 83}))
     notes = [f"{'zzzz zz' if n % 2 else 'aaaa aa'} {n}" for n in range(150)]
@@ -271,10 +257,9 @@ def test_lora_learns_texts_and_is_repeated_without_its_base(tmp_path):
     with pytest.raises(Invalid, match="base_not_allowed"):
         train_allowed(frames, settings)
     sites, folder = sites_of(frames, settings, bases=AllowedBases((base,))), tmp_path / "lora"
-    asked["version"] = 3
-    _, key = save_training(folder, sites, kind="fedavg", rules=AVERAGING, with_steps=True, **asked)
+    save_training(folder, sites, kind="fedavg", rules=AVERAGING, **asked)
     assert load_model(folder).score(texts, texts.ill) > 0.95
     assert json.loads((folder / "adapter_config.json").read_text())["r"] == 2
     assert (folder / "base.txt").read_text() == base
     os.rename(base, tmp_path / "gone")
-    repeat_without_torch(folder, key)
+    verify_without_torch(folder)

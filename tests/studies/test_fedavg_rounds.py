@@ -1,5 +1,6 @@
 """Version 4 of `fedavg`: SCAFFOLD, absent sites, and studies that end early or go on."""
 
+import json
 from dataclasses import replace
 
 import numpy as np
@@ -15,10 +16,10 @@ from compute.models.permission import allowing
 from compute.models.pytorch.recipe import module_recipe
 from compute.models.scaffold import CorrectedSteps
 from compute.sdk.publishing import read_statement
-from compute.sdk.studies import order_earlier, order_study
 from compute.studies.kinds.fedavg import report, rounds
 from compute.studies.kinds.fedavg.algorithm import ALGORITHM
 from compute.studies.kinds.fedavg.unfinished import write_model
+from compute.studies.result import decode_result
 from compute.studies.training.outcome import unpack_outcome
 from compute.training.local import train_corrected
 from p2p_aios.errors import Invalid
@@ -27,11 +28,10 @@ from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import FIXED_ONE
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.live.aios_here import AiosHere
-from tests.studies.local import begin, frame_of
+from tests.studies.local import VECTORS, begin, frame_of
 from tests.studies.test_fedavg import (
     AVERAGING,
     CNN,
-    THIRD,
     bars,
     metric,
     needs_peft,
@@ -117,11 +117,10 @@ def test_an_option_that_would_change_its_meaning_turns_scaffold_off(
 
 
 def test_without_scaffold_the_model_is_that_of_version_3():
-    options = {"hidden": [4], "rounds": 2, "epochs": 2, "server_momentum": 0.5}
-    third = begin(THIRD, settings := THIRD.make("ill", **options), 3, AVERAGING)
-    assert list(third.run_locally(sites_of(PATIENTS, settings)))
-    ours, theirs = (unpack_outcome(own.result) for own in (conduct(**options)[0], third))
-    assert np.abs(ours.parameters - theirs.parameters).max() < 1e-5 * ONE
+    stored = json.loads((VECTORS / "v2" / "fedavg.json").read_text())["result"]
+    third = unpack_outcome(decode_result(json.dumps(stored).encode()))
+    ours = unpack_outcome(conduct(hidden=[3], rounds=3, server_momentum=0.5)[0].result)
+    assert np.abs(ours.parameters - third.parameters).max() < 1e-4 * ONE
 
 
 @needs_torch
@@ -267,14 +266,3 @@ def test_a_study_starts_from_the_last_round_and_says_so(unfinished):
 def test_a_start_that_does_not_fit_is_refused(unfinished, options, words):
     with pytest.raises(Invalid, match=f"start_differs.*{words}"):
         conduct(**{"frames": unfinished[1], "start_from": unfinished[0], **options})
-
-
-def test_version_3_refuses_what_it_cannot_do_and_takes_the_rest(unfinished):
-    def fall_back(**options):
-        order = order_study("fedavg", label="ill", **options)
-        return order_earlier(order, THIRD.kind, "it needs an upgrade", lambda _: None)
-
-    for name, value in (("start_from", unfinished[0]), ("optimizer", "scaffold"), ("rounds", 101)):
-        with pytest.raises(Invalid, match=f"--{name.replace('_', '-')}.*needs an upgrade"):
-            fall_back(**{name: value})
-    assert fall_back(rounds=30).asked == THIRD.make("ill", rounds=30)

@@ -6,12 +6,12 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.kinds.describe import algorithm_v1
 from compute.studies.kinds.describe.algorithm import ALGORITHM as DESCRIBE
 from compute.studies.kinds.regress.algorithm import ALGORITHM as REGRESS
 from compute.studies.kinds.survival.algorithm import ALGORITHM as SURVIVAL
 from compute.studies.spelling import FoldedLevel, match_level, natural_order
 from tests.studies.local import run, trace
+from tests.studies.superseded import report_no_differences, superseded
 
 
 def sites_with(counts):
@@ -85,10 +85,11 @@ def test_spellings_do_not_count_against_the_limit_on_levels():
         ("AA Aa aa", DESCRIBE),
         ("B/B B/b unknown", DESCRIBE),
         ("AaBb Aabb", DESCRIBE),
-        ("Male male", algorithm_v1.ALGORITHM),
+        ("Male male", superseded("describe", 1)),
     ],
 )
-def test_genotypes_and_version_1_keep_their_case(names, algorithm):
+def test_genotypes_and_version_1_keep_their_case(monkeypatch, names, algorithm):
+    report_no_differences(monkeypatch)
     levels, warnings = counted(counts := dict.fromkeys(names.split(), 9), algorithm)
     assert levels == counts
     assert "counted apart" in warnings

@@ -6,13 +6,13 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.kinds.regress import algorithm_v1
 from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.kinds.regress.settings import FAMILIES
 from compute.studies.regression.leverage import FlagLeverage
 from p2p_aios.errors import Invalid
 from tests.studies import test_survival as survival
 from tests.studies.local import OPEN, frame_of, rows_of, run, trace
+from tests.studies.superseded import superseded
 from tests.studies.test_regress import RELAXED, check, fit, people, pooled, thirds
 
 SQUARE = "sex + I(sex**2)"
@@ -35,12 +35,10 @@ def test_an_isolated_row_is_refused_whatever_its_outcome(family, outcome, right)
 def test_version_1_and_a_least_cell_of_one_row_allow_it():
     frame, formula = people(), f"y ~ {SQUARE}"
     frame.loc[0, ["y", "sex"]] = 187, 7
-    old = run(
-        algorithm_v1.ALGORITHM, settings := algorithm_v1.ALGORITHM.make(formula), thirds(frame)
-    )
+    first = superseded("regress", 1)
+    old = run(first, first.make(formula), thirds(frame))
     for table in (frame_of(old, "coefficients"), fit(frame, formula, rules=RELAXED)[0]):
         assert table.estimate @ [1, 7, 49] == pytest.approx(187)
-    assert "leverage" not in algorithm_v1.ALGORITHM.discloses(settings, OPEN)
     assert "leverage" not in ALGORITHM.discloses(ALGORITHM.make(formula), RELAXED)
 
 

@@ -123,7 +123,7 @@ def test_one_of_four_sites_can_work_out_the_others_and_the_request_says_so():
     assert "three or four sites" in ALGORITHM.discloses(settings, USUAL)
 
 
-@pytest.mark.parametrize("version", [2, 3])
+@pytest.mark.parametrize("version", [2, 4])
 @pytest.mark.parametrize(("named", "fitting"), [(3, 3), (4, 3), (4, 4), (5, 4), (6, 3), (6, 5)])
 def test_few_estimates_are_added_only_after_a_concern(version, named, fitting):
     algorithm = find_algorithm(StudyKind("regress", version))
@@ -131,8 +131,9 @@ def test_few_estimates_are_added_only_after_a_concern(version, named, fitting):
     frames = [*CENTRES[:fitting], *[ODD[:5]] * (named - fitting)]
     _, steps = trace(algorithm, settings, frames, rules=USUAL)
     is_asked = bool(algorithm.concerns(settings, USUAL, named))
-    assert is_asked == (named < 5 or version == 2)
-    assert isinstance(steps[-1][0], CountOmissions) == (fitting < 5 and not is_asked)
+    assert is_asked == (named < 5)
+    pools_few = is_asked or version == 2
+    assert isinstance(steps[-1][0], CountOmissions) == (fitting < 5 and not pools_few)
     assert not algorithm.concerns(settings, OPEN, named)
 
 

@@ -4,11 +4,11 @@ import numpy as np
 import pytest
 
 from compute.studies.kinds.regress.algorithm import ALGORITHM as REGRESS
-from compute.studies.kinds.regress.algorithm_v1 import ALGORITHM as REGRESS_1
 from compute.studies.kinds.regress.report import present
 from compute.studies.outcomes import known_positive, names_censoring, names_surviving
 from p2p_aios.errors import Invalid
 from tests.studies.local import run
+from tests.studies.superseded import superseded
 from tests.studies.test_regress import check, fit, people, pooled, thirds
 
 KNOWN = (
@@ -49,7 +49,8 @@ def test_a_known_pair_decides_outcome_and_reference(pair):
     assert [*table.estimate] == pytest.approx([*pooled(frame, "y ~ C(sex) + x", "logistic").params])
     assert (result.facts["positive"], result.facts["references"]) == (event, f"arm = {absent}")
     assert not result.warnings
-    old = run(REGRESS_1, REGRESS_1.make("z ~ arm", "logistic"), thirds(frame))
+    first = superseded("regress", 1)
+    old = run(first, first.make("z ~ arm", "logistic"), thirds(frame))
     assert (old.facts["positive"], old.facts["references"]) == (absent, f"arm = {event}")
 
 

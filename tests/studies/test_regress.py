@@ -8,7 +8,6 @@ import pytest
 import statsmodels.formula.api as smf
 from statsmodels.genmod.families import Binomial, Poisson
 
-from compute.studies.kinds.regress import algorithm_v1
 from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.kinds.regress.report import present
 from compute.studies.kinds.regress.settings import FAMILIES
@@ -16,6 +15,7 @@ from compute.studies.regression.terms import Factor
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, check_golden, frame_of, trace
+from tests.studies.superseded import superseded
 
 RELAXED = replace(OPEN, cell_min=1, parameters_percent=100, levels_max=200)
 
@@ -304,7 +304,7 @@ def test_128_terms():
 def test_golden_vectors(family):
     frame = people(family).assign(y=lambda f: f.y * (f.g != "c"), twice=lambda f: 2 * f.x)
     formula = "y ~ g * sex + x + twice + offset(log(t))"
-    for algorithm in (algorithm_v1.ALGORITHM, ALGORITHM):
+    for algorithm in (superseded("regress", 1), ALGORITHM):
         settings = algorithm.make(formula, family, site_intercepts=family == "poisson")
         check_golden(f"regress-1-{family}", algorithm, settings, thirds(frame))
 

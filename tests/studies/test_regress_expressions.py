@@ -3,13 +3,12 @@
 import numpy as np
 import pytest
 
-from compute.studies.kinds.regress import algorithm_v1
 from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.kinds.regress.report import present
 from compute.studies.regression.formula import parse_terms
 from compute.studies.regression.terms import bare_expression, columns_of
-from p2p_aios.errors import Invalid
 from tests.studies.local import run
+from tests.studies.superseded import superseded
 from tests.studies.test_derived_studies import conduct
 from tests.studies.test_regress import people
 
@@ -35,16 +34,8 @@ def test_a_name_does_not_depend_on_the_version_of_unicode():
     assert bare_expression("I(\U00040000)") == "I(\U00040000)"
 
 
-def test_version_1_keeps_a_quoted_name_that_looks_like_an_expression():
-    first = algorithm_v1.ALGORITHM
-    assert first.needs(first.make("y ~ `I(a/b)`")).columns == ("y", "I(a/b)")
-    assert str(first.make("y ~ log(`I(a/b)`)").formula) == "y ~ log(I(a/b))"
-    with pytest.raises(Invalid, match="version 2"):
-        first.make("y ~ I(a/b)")
-
-
 def test_version_1_counts_degrees_of_freedom_before_a_collinear_term_returns():
-    frame, first = people("logistic"), algorithm_v1.ALGORITHM
+    frame, first = people("logistic"), superseded("regress", 1)
     noise = np.random.default_rng(1).normal(size=len(frame)) + frame.y
     frame["near"] = frame.x + 2e-9 * frame.x.std() * noise
     facts = run(first, first.make("y ~ x + near", "logistic"), sites_of(frame)).facts

@@ -5,7 +5,6 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.studies.kinds.regress import algorithm_v1
 from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.kinds.regress.report import present
 from compute.studies.kinds.regress.settings import FAMILIES
@@ -142,13 +141,3 @@ def test_repeated_identifiers_draw_advice_until_they_are_named(person):
 def test_options_that_do_not_go_together_are_named(formula, options, named):
     with pytest.raises(Invalid, match=named):
         ALGORITHM.make(formula, **options)
-
-
-def test_version_1_refuses_each_addition_by_name():
-    options = {"robust": True, "person": "id", "propensity": "x ~ t", "meta": True, "positive": 1}
-    for name, value in options.items():
-        with pytest.raises(Invalid, match=f"--{name} needs"):
-            algorithm_v1.ALGORITHM.make("y ~ x", **{name: value})
-    for term in ("(1 | site)", "ns(x, 3)"):
-        with pytest.raises(Invalid, match=r"\)'? needs"):
-            algorithm_v1.ALGORITHM.make(f"y ~ t + {term}")

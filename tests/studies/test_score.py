@@ -16,7 +16,6 @@ from compute.exact.quantize import quantize
 from compute.export.model import AllowedFamily, TrainedModel, as_table, load_model
 from compute.export.scoring import score_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberFeature, NumberLabel
-from compute.studies.kinds.score import algorithm_v1
 from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites
 from compute.studies.kinds.score.report import present
 from compute.studies.rows import RowChunk
@@ -75,7 +74,6 @@ def test_the_event_of_a_known_pair_is_positive(monkeypatch):
     monkeypatch.setattr("compute.studies.kinds.score.algorithm.load_model", lambda *_, **__: model)
     assert ALGORITHM.make("model")[0].positive == "case"
     assert ALGORITHM.make("model", positive="control")[0].positive == "control"
-    assert algorithm_v1.ALGORITHM.make("model")[0].positive == "case"
 
 
 def request_for(model, positive="b", *groups):

@@ -6,7 +6,6 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.kinds.regress import algorithm_v1
 from compute.studies.kinds.regress.algorithm import ALGORITHM as REGRESS
 from compute.studies.kinds.regress.report import present
 from compute.studies.kinds.survival.algorithm import ALGORITHM as SURVIVAL
@@ -137,8 +136,3 @@ def test_an_unfit_spline_is_refused(right, why):
 
 def test_a_part_of_an_effect_gets_no_curve():
     assert "spline_curves" not in regress("y ~ x + ns(x, 3)").tables
-
-
-def test_the_first_version_has_no_splines():
-    with pytest.raises(Invalid, match="version 2"):
-        algorithm_v1.ALGORITHM.make("y ~ ns(x, 3)")

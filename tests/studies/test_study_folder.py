@@ -4,19 +4,24 @@ import json
 import shutil
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pandas as pd
 import pytest
 import trio
 
+from compute.sdk import study_folder
 from compute.sdk.studies import describe_progress, fetch_study, order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.studies import evidence
+from compute.studies.algorithm import LARGE_VECTOR_BYTES_MAX, VECTOR_BYTES_MAX
 from compute.studies.kinds.regress import report
 from compute.studies.kinds.regress.algorithm import ALGORITHM
 from compute.studies.registry import read_asked
 from compute.studies.reports.blocks import LinePlot, PlotLine
 from compute.studies.reports.plots import draw_lines
+from compute.studies.rounds.start import SpellStart
+from compute.studies.rows import RowNeeds
 from compute.verify.study import prove_study_again, read_study, read_study_key, verify_study
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.records import STUDIES
@@ -28,6 +33,7 @@ from tests.ledger.studies.sites import OFFER
 from tests.node.pruning import prune_all
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, PEER, WORKER, make_blocks
+from tests.studies.local import begin
 from tests.studies.test_protocol import SALT, advance, agree, members_of, request
 
 pytestmark = pytest.mark.xdist_group("study_folder")
@@ -121,40 +127,49 @@ def test_a_fault_of_this_program_is_not_blamed_on_the_sites(folder, monkeypatch)
     assert "secret" not in said
 
 
-async def test_a_site_of_the_last_release_gets_its_version_with_a_warning():
-    kinds, told, columns = tuple(StudyKind("describe", n) for n in range(1, 5)), [], ["x"]
+def test_only_an_algorithm_that_says_so_sends_more_than_four_mebibytes():
+    def conduct(*_):
+        yield SpellStart(VECTOR_BYTES_MAX)
+
+    toy = replace(ALGORITHM, needs=lambda _: RowNeeds((), app="any"), conduct=conduct, checks=None)
+    settings = ALGORITHM.make("y ~ x")
+    with pytest.raises(Invalid, match="more than 4 MiB"):
+        begin(toy, settings, 2)
+    large = begin(replace(toy, vector_bytes_max=LARGE_VECTOR_BYTES_MAX), settings, 2)
+    assert large.vector_bytes > VECTOR_BYTES_MAX
+
+
+@pytest.mark.parametrize("steps", [1, 2])
+async def test_large_steps_are_found_by_their_sizes(steps):
+    sizes = AsyncMock(return_value=study_folder.STEPS_BYTES_MAX // 2)
+    spec = SimpleNamespace(message_bytes_max=LARGE_VECTOR_BYTES_MAX)
+    listed = [SimpleNamespace(messages=(b"a", b"b"))] * (1 + steps)
+    proven = SimpleNamespace(agreement=SimpleNamespace(spec=spec), steps=listed)
+    client = SimpleNamespace(blobs=SimpleNamespace(size=sizes))
+    assert await study_folder._has_large_steps(client, proven) == (steps == 2)
+
+
+async def test_an_outdated_site_is_named_before_anything_is_paid():
+    kinds, columns = tuple(StudyKind("describe", n) for n in range(1, 5)), ["x"]
     offer = replace(OFFER, kinds=kinds, submitters=(ALICE.address,))
     order, named = order_study("describe", columns=columns), request(ALICE, SITES).sites
     columns.append("for the next study")
     async with serving() as served, Client(served.url) as client, trio.open_nursery() as nursery:
 
         def tell(news):
-            told.append(news)
             if news.event == "submitted":
                 nursery.start_soon(make_blocks, served.backend, 1)
 
-        async def submit():
-            id = await submit_study(client, ALICE, order, named, tell=tell)
-            spec = (await fetch_study(client, id)).agreement.spec
-            assert read_asked(spec).columns == ("x",)
-            assert ("numeric" in spec.settings) == (spec.kind.version > 1)
-            return spec.kind
-
         await served.backend.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
         await served.backend.act(*((site, offer) for site in SITES))
-        assert await submit() == kinds[3]
+        id = await submit_study(client, ALICE, order, named, tell=tell)
+        spec = (await fetch_study(client, id)).agreement.spec
+        assert (spec.kind, read_asked(spec).columns) == (kinds[3], ("x",))
         await served.backend.act((BOB, replace(offer, kinds=kinds[:3])))
-        assert await submit() == kinds[2]
-        await served.backend.act((BOB, replace(offer, kinds=kinds[:2])))
-        assert await submit() == kinds[1]
-        with pytest.raises(Invalid, match=r"needs an upgrade.*as\.Date"):
-            await submit_study(client, ALICE, order_study("describe", derive="d=as.Date(x)"), named)
-        await served.backend.act((BOB, replace(offer, kinds=kinds[:1])))
-        assert await submit() == kinds[0]
-    untyped, merging, note = (news.text for news in told if news.event == "note")
-    assert "reads durations and periods as the integers" in untyped
-    assert "merges identifiers" in merging
-    assert f"needs an upgrade at '{named[0].name}'. This study uses version 1" in note
+        why = f"version 4 of describe, so the site '{named[0].name}' must install AIOS"
+        with pytest.raises(Invalid, match=f"study_not_offered: the study needs {why}"):
+            await submit_study(client, ALICE, order, named)
+        assert not served.backend.waiting
 
 
 @pytest.mark.parametrize(

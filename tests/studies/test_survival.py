@@ -10,12 +10,13 @@ from lifelines.datasets import load_waltons
 from lifelines.statistics import multivariate_logrank_test
 from statsmodels.duration.hazard_regression import PHReg
 
-from compute.studies.kinds.survival import algorithm_v1, cox, life_table
+from compute.studies.kinds.survival import cox, life_table
 from compute.studies.kinds.survival.algorithm import ALGORITHM
 from compute.studies.kinds.survival.report import present
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, check_golden, frame_of, run, trace
+from tests.studies.superseded import superseded
 
 pytestmark = pytest.mark.filterwarnings("ignore:::lifelines.statistics")
 
@@ -338,7 +339,7 @@ def test_curves_do_not_depend_on_the_division_of_the_rows():
     assert study(frame).tables == study(frame.assign(site=frame.status), chunk_rows=50).tables
 
 
-@pytest.mark.parametrize("algorithm", [algorithm_v1.ALGORITHM, ALGORITHM], ids=["v1", "v2"])
+@pytest.mark.parametrize("algorithm", [superseded("survival", 1), ALGORITHM], ids=["v1", "v2"])
 def test_golden_vectors(algorithm):
     settings = algorithm.make("time", "status", by="arm", adjust="age")
     sites = sites_of(patients(90))

@@ -6,7 +6,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from compute.studies.kinds.survival import algorithm_v1, life_table
+from compute.studies.kinds.survival import life_table
 from compute.studies.kinds.survival.algorithm import ALGORITHM
 from compute.studies.kinds.survival.report import present
 from compute.studies.reports.plots import draw_steps
@@ -212,9 +212,3 @@ def test_the_plot_has_only_steps_and_holds_its_legend_as_text():
 def test_options_that_do_not_fit_together_are_refused_by_name(options, name):
     with pytest.raises(Invalid, match=name):
         ALGORITHM.make("time", "status", **options)
-
-
-@pytest.mark.parametrize("option", ["start", "competing", "person", "robust", "meta"])
-def test_the_first_version_refuses_later_options(option):
-    with pytest.raises(Invalid, match=f"--{option} needs a release"):
-        algorithm_v1.ALGORITHM.make("time", "status", by="arm", **{option: "x"})

@@ -1,7 +1,5 @@
 """Durations, periods and time zones at the sites of a study."""
 
-from dataclasses import replace
-
 import numpy as np
 import pandas as pd
 import pytest
@@ -12,17 +10,15 @@ from compute.features.document import ColumnType, TypedColumn
 from compute.planning.training_job import plan_training
 from compute.sdk.trainings import FitOptions, open_training
 from compute.studies.kinds.train_private.settings import AttachedStart
-from compute.studies.registry import KINDS, find_algorithm, find_kind, has_rounds
+from compute.studies.registry import KINDS, find_algorithm
 from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.codec import schema
-from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import FIRST_KINDS_MAX, StudyKind
 from tests.compute.pretrained.tiny import BERT, write_pretrained
-from tests.ledger.studies.sites import OFFER
 from tests.live.aios_here import AiosHere
 from tests.studies.local import frame_of
-from tests.studies.snapshots import ALL, cells_of, run_on_files, snap
+from tests.studies.snapshots import cells_of, run_on_files, sketch_of, snap
 from tests.studies.test_derived import PRIVACY
 
 _DRAW = np.random.default_rng(0)
@@ -36,7 +32,6 @@ ROWS = pd.DataFrame(
         "late": HOURS > 100,
     }
 )
-UNTYPED = replace(ALL, reads_types=False)
 
 
 def write_sites(folder, second=ROWS):
@@ -54,15 +49,15 @@ def site(request, tmp_path):
 
 
 def test_a_site_gives_seconds_and_printed_periods_and_remembers_its_rows(site):
-    snapshot, former = snap(site), snap(site, needs=UNTYPED)
+    snapshot = snap(site)
     cells = cells_of(snapshot)
     assert cells["wait"] == (3600 * HOURS[:120]).tolist()
     assert cells["month"] == [*map(str, ROWS.month[:120])]
-    assert cells["at"] == cells_of(former)["at"]
+    assert cells["at"][0] == "2024-06-18 15:00:00"
     types = {"wait": ColumnType.DURATION, "month": ColumnType.PERIOD, "at": ColumnType.ZONED}
-    assert (snapshot.rows().types, former.rows().types) == (types, {})
-    assert float(cells_of(former)["wait"][0]) == 3600e9 * HOURS[0]
-    assert snapshot.use.sketches == former.use.sketches
+    assert snapshot.rows().types == types
+    # As the studies of release 0.14.0 have read and stored them.
+    assert sketch_of(snapshot) == ("0784e51d1ed54b31" if site.is_dir() else "2aaef374e8483131")
 
 
 def test_a_study_with_an_epsilon_gets_the_same_values(site):
@@ -77,16 +72,6 @@ def test_public_rows_give_a_private_model_its_types():
     features = decode_features(start.features)
     assert features.types == (TypedColumn("wait", ColumnType.DURATION),)
     assert float(features.features[0].center) == pytest.approx(3600 * HOURS.mean(), rel=0.1)
-    with pytest.raises(Invalid, match="version 4 of the features"):
-        find_algorithm(StudyKind("train-private", 2)).make(**options)
-
-
-def test_public_rows_with_a_zone_still_serve_the_sites_of_an_earlier_release():
-    make = find_algorithm(StudyKind("train-private", 2)).make
-    zoned = ROWS[["at", "cost", "late"]]
-    in_utc = zoned.assign(at=zoned["at"].dt.tz_convert(None))
-    made = [make(label="late", epsilon=1, public=rows) for rows in (zoned, in_utc)]
-    assert made[0] == made[1]
 
 
 def test_a_regression_counts_seconds_in_every_unit(tmp_path):
@@ -94,16 +79,13 @@ def test_a_regression_counts_seconds_in_every_unit(tmp_path):
     result = run_on_files(sites, "regress", formula="cost ~ wait")
     assert frame_of(result, "coefficients").estimate[1] == pytest.approx(7.2 / 3600, rel=1e-3)
     assert "'wait' has durations, which count as seconds" in str(result.warnings)
-    with pytest.raises(Invalid, match="cells that are no numbers"):
-        run_on_files(sites, "regress", 3, formula="cost ~ wait")
 
 
-@pytest.mark.parametrize("version", [3, 4])
-def test_only_the_newest_version_names_types_in_its_model(tmp_path, version):
+def test_a_model_names_its_types(tmp_path):
     options = {"label": "late", "model": "linear", "columns": ["wait", "at"]}
-    result = run_on_files(write_sites(tmp_path), "train", version, **options)
+    result = run_on_files(write_sites(tmp_path), "train", **options)
     types = (TypedColumn("at", ColumnType.ZONED), TypedColumn("wait", ColumnType.DURATION))
-    assert unpack_outcome(result).features.types == (types if version == 4 else None)
+    assert unpack_outcome(result).features.types == types
 
 
 def test_a_zone_that_only_some_sites_have_gets_a_warning(tmp_path):
@@ -121,9 +103,6 @@ def test_a_model_is_scored_on_what_it_has_learned(tmp_path, reads_types):
     result = run_on_files([first, second if reads_types else first], "score", model=model)
     assert frame_of(result, "metrics").set_index("metric").estimate["auc"] > 0.99
     assert ("gets their ticks" in str(result.warnings)) != reads_types
-    if reads_types:
-        with pytest.raises(Invalid, match="version 4 of the features"):
-            find_algorithm(StudyKind("score", 3)).make(model)
 
 
 def test_a_score_warns_of_a_zone_that_the_sites_lack(tmp_path):
@@ -152,11 +131,8 @@ def test_a_head_learns_a_duration_in_every_unit(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("has_app", [False, True])
-def test_a_site_offers_every_released_version_of_every_kind(has_app):
+def test_a_site_offers_the_newest_version_of_every_kind(has_app):
     kinds = StudyConsent(frozenset({"all"}), app=object() if has_app else None).offered
-    lacking = {version for kind in KINDS for version in kind.versions} - {*kinds}
-    assert lacking == (set() if has_app else {*find_kind("flower").versions})
-    assert all(map(has_rounds, kinds[FIRST_KINDS_MAX:])), "the others must fit under `studies` 1"
-    offer = replace(OFFER, kinds=kinds)
-    data = schema.encode(offer)
-    assert schema.decode(type(offer), data, len(data)) == offer
+    served = (kind for kind in KINDS if has_app or kind.name != "flower")
+    assert kinds == tuple(StudyKind(kind.name, kind.newest) for kind in served)
+    assert len(kinds) <= FIRST_KINDS_MAX, "a chain with `studies` 1 must take a changed offer"

@@ -11,7 +11,6 @@ from compute.studies.folder import _summary
 from compute.studies.kinds.describe import algorithm as describe
 from compute.studies.kinds.regress import algorithm as regress
 from compute.studies.kinds.survival import algorithm as survival
-from compute.studies.kinds.survival import algorithm_v1
 from compute.studies.kinds.survival.report import present
 from p2p_aios.errors import Invalid
 from p2p_aios.study import _ignored_categories
@@ -20,6 +19,7 @@ from p2p_aios.tables.options import DEFAULT_OPTIONS
 from testnet.trials.study import _as_file, _check_files
 from tests.studies import local
 from tests.studies.snapshots import cells_of, snap
+from tests.studies.superseded import superseded
 
 SITE = pd.DataFrame({"t": range(1, 41), "e": 1, "g": ["yes", "no"] * 20})
 
@@ -55,8 +55,9 @@ def test_levels_that_differ_only_in_case_get_one_warning(module, options):
 
 
 def test_the_median_of_version_1_does_not_read_as_a_confidence_interval():
-    settings = algorithm_v1.ALGORITHM.make("t", "e")
-    groups = present(settings, local.run(algorithm_v1.ALGORITHM, settings, [SITE] * 3)).blocks[0]
+    first = superseded("survival", 1)
+    settings = first.make("t", "e")
+    groups = present(settings, local.run(first, settings, [SITE] * 3)).blocks[0]
     assert groups.rows[0][-1].startswith("between")
     assert "no confidence interval" in groups.note
 

@@ -6,7 +6,7 @@ import numpy as np
 import pandas as pd
 import trio
 
-from compute.sdk.studies import order_earlier, order_study
+from compute.sdk.studies import order_study
 from compute.sdk.study_folder import save_study
 from compute.studies.protocol import join_study, message_bytes_needed, steps_needed
 from compute.studies.registry import find_algorithm
@@ -46,13 +46,10 @@ async def conduct_training(
 ):
     """ALICE submits it to three sites. Returns the `SavedStudy` and the study's key.
 
-    Rounds run beside the chain. The option `version` chooses an earlier one of the kind.
+    Rounds run beside the chain.
     """
     usual = {} if kind == "train-head" else {"label": "ill", "rounds": 4}
-    version = options.pop("version", None)
     order = order_study(kind, **usual | options)
-    if version is not None:
-        order = order_earlier(order, replace(order.kind, version=version), "", lambda _: None)
     await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
     offer = replace(OFFER, kinds=(order.kind,), submitters=(ALICE.address,))
     await solo.act(*((site, offer) for site in SITES))

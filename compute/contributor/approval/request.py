@@ -89,7 +89,7 @@ class SiteRequest:
     """Why a person must decide, whatever the standing rules say."""
     cohort: Sentences = "all rows"
     is_superseded: Annotated[bool, Since(4)] = False
-    """Whether it asks for an earlier version of its algorithm, which may disclose more."""
+    """Only stored requests have it: they ask for a version that no site serves."""
     derived: Annotated[tuple[RequestedColumn, ...], Size(0, 1024), Since(4)] = ()
 
     @property

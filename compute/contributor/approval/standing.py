@@ -82,8 +82,6 @@ class StandingRule:
 
     def covers(self, request: SiteRequest) -> bool:
         """Apart from the number of its uses."""
-        if request.is_superseded and (self.cohorts or self.uses_max):
-            return False  # Asking for an old version must not undo what these limits protect.
         columns = {*map(column_key, self.columns)}
         most, given = self.weakest, request.guarantee
         if most and not (given and given.epsilon <= most.epsilon and given.delta <= most.delta):

@@ -5,7 +5,7 @@ import logging
 import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -13,9 +13,9 @@ from compute.contributor.approval.request import APP_TABLE, UsedData
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.inputs import AdmitCharge, FixedInput
 from compute.contributor.studies.isolation import BUCKETS
-from compute.contributor.studies.journal import StudyJournal, state_lost
+from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.used_rows import RowSketch, RowUse
-from compute.flower.child import HostReply, InstalledApp
+from compute.flower.child import InstalledApp
 from compute.privacy.accounts import name_place
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.registry import read_asked
@@ -87,21 +87,7 @@ class SiteApp:
         return []
 
     def rows(self, _runner: object) -> SiteRows:
-        return SiteRows(_NoChunks(), {}, 0, 0, app=self._call, run_app=self._take_turn)
-
-    def _call(self, number: int, order: Mapping[str, Any], arrays: bytes) -> tuple[bytes, bytes]:
-        """The reply and the new state are one file, so that a restart repeats no round."""
-        journal = self.journal
-        kept = journal.read("app", HostReply) or HostReply(0, b"", b"", b"")
-        if kept.number not in (number - 1, number):
-            raise state_lost("the site has lost the state of the app")
-        if kept.number < number:
-            order = {**order, "run": int.from_bytes(journal.study[:7])}
-            given, output = replace(kept, number=number, arrays=arrays), journal.kept_file(OUTPUT)
-            with self._telling_owner():
-                kept = self._app.call(order, given, journal.place, output, self._check_going_on)
-            journal.write("app", kept)
-        return kept.fields, kept.arrays
+        return SiteRows(_NoChunks(), {}, 0, 0, run_app=self._take_turn)
 
     def _take_turn(
         self, order: Mapping[str, Any], weights: Path, own: Path | None, folder: Path

@@ -12,7 +12,7 @@ from compute.contributor.approval.request import SiteRequest, UsedData, name_stu
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.studies.cohort import read_cohort
 from compute.studies.protocol import privacy_of
-from compute.studies.registry import discloses_more, find_algorithm, find_kind, read_asked
+from compute.studies.registry import find_algorithm, find_kind, read_asked
 from compute.studies.rules import DisclosureRules
 from compute.studies.wording import describe_disclosure, describe_request
 from p2p_aios.types.studies import StudyId, SubmitStudy
@@ -55,7 +55,6 @@ def word_study(
         guarantee=privacy.guarantee if privacy else None,
         concerns=concerns,
         cohort=words["cohort"],
-        is_superseded=discloses_more(spec.kind),
         derived=list_requested(read_cohort(spec.cohort), data),
     )
 
@@ -71,11 +70,6 @@ def _say_question(title: str, words: dict[str, str]) -> str:
 
 def _say_what_leaves(spec: SubmitStudy, rules: DisclosureRules, data: UsedData) -> list[str]:
     of_this_kind = describe_disclosure(spec, rules)
-    if discloses_more(spec.kind):
-        of_this_kind += (
-            f" It asks for the old version {spec.kind.version} of its algorithm, which can show "
-            "more of single people than the newest."
-        )
     if find_kind(spec.kind.name).runs_app:
         return [of_this_kind, "The site cannot count or check the rows that the app reads."]
     if privacy_of(spec):

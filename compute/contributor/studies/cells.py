@@ -58,8 +58,8 @@ class StudyCells:
     ) -> None:
         """Raises Invalid as `fit_header`, `extend_codebooks` and `KindChecker.check`."""
         self._table, self._offered = table, offered
-        self._needs, self._keeps_apart = needs, needs.keeps_apart
-        numbers = {name for name in offered if needs.keeps_apart and is_number(table.types[name])}
+        self._needs = needs
+        numbers = {name for name in offered if is_number(table.types[name])}
         literal = (match_column(name, offered) for name in needs.literal)
         self.literal = numbers.intersection(literal, table.readings)
         self.respelled = numbers.intersection(table.respelled) - self.literal
@@ -74,7 +74,7 @@ class StudyCells:
         for column in self.derived:
             self.kinds[column.name] = checker.check(column)
         books = {name: self._spell_codebook(name) for name in offered if name in table.codebooks}
-        self.codebooks = extend_codebooks(books, self.derived) if needs.keeps_apart else {}
+        self.codebooks = extend_codebooks(books, self.derived)
 
     def parts(self, *more: str) -> Iterator[tuple[pa.Table, pa.Table]]:
         """Each part with the reader's types, and normalised: numbers as float64, all else as text,
@@ -89,20 +89,19 @@ class StudyCells:
                     is_written = name in self._written and name in cells.column_names
                     texts = cell_texts((cells if is_written else typed)[name]).cast(pa.string())
                     columns[name] = pc.if_else(column.is_valid(), self._levels(name, texts), None)
-            rows = pa.table(columns)
-            rows = attach_codebooks(rows, self.codebooks) if self._keeps_apart else rows
+            rows = attach_codebooks(pa.table(columns), self.codebooks)
             yield typed, add_derived(self.derived, rows)
 
     def merge(self, typed: pa.Table, rows: pa.Table) -> pa.Table:
-        """The offered columns of a part as they are without `RowNeeds.keeps_apart`.
+        """The offered columns of a part, in the form in which the memory of used rows has them.
 
-        The memory of used rows must recognise a row, however a study reads it.
+        It rounds long integers and merges codes with one label, however a study reads them.
         """
         columns = {name: rows[name] for name in self._offered}
         for name in self._offered:
             if shared := codebook_of(name, self._table.codebooks).shared:
                 columns[name] = self._normalise(name, merge_labels(typed[name], shared))
-            elif name in self._spelled or (self._keeps_apart and _has_times(typed[name])):
+            elif name in self._spelled or _has_times(typed[name]):
                 columns[name] = self._normalise(name, typed[name], cuts_toward_1970=True)
         return pa.table(columns)
 
@@ -158,7 +157,7 @@ class StudyCells:
             return pa.chunked_array([pa.nulls(len(column), pa.float64())])
         if kind == "text" and not is_number(column.type):
             return map_distinct(cell_texts(column).cast(pa.string()), partial(self._levels, name))
-        if self._keeps_apart and _has_times(column) and not cuts_toward_1970:
+        if _has_times(column) and not cuts_toward_1970:
             column = pc.floor_temporal(column.cast(pa.timestamp(column.type.unit)), unit="second")
         if kind == "date":
             return map_distinct(column, lambda dates: clean_texts(_spell_dates(dates), options))

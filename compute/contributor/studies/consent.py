@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING
 
 from compute.flower.child import InstalledApp
 from compute.privacy.consent import Consent
-from compute.studies.registry import KINDS, list_offered
+from compute.studies.registry import KINDS
 from compute.studies.rules import DisclosureRules
+from p2p_aios import __version__
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
@@ -30,14 +31,12 @@ class StudyConsent:
 
     @property
     def offered_names(self) -> list[str]:
-        """Each kind once, although all its versions are offered."""
-        return list(dict.fromkeys(kind.name for kind in self.offered))
+        return [kind.name for kind in self.offered]
 
     @property
     def offered(self) -> tuple[StudyKind, ...]:
         named = (kind for kind in KINDS if {kind.name, "all"} & set(self.kinds))
-        served = (kind for kind in named if self.app or not kind.runs_app)
-        return list_offered(served)
+        return tuple(kind.versions[-1] for kind in named if self.app or not kind.runs_app)
 
     def validate(self, consent: Consent, *, needs_approval: bool = False) -> None:
         """Raises Invalid: `kinds_malformed`, `unknown_partner`, and for rules out of range."""
@@ -53,8 +52,12 @@ class StudyConsent:
 
     def check(self, consent: Consent, own: Address, submitter: Address, spec: SubmitStudy) -> None:
         """Raises Invalid, with a message for the submitter."""
-        if spec.kind not in self.offered:
+        if (served := {kind.name: kind for kind in self.offered}.get(spec.kind.name)) is None:
             raise Invalid("kind_not_allowed", "its owner does not allow this kind of study")
+        if served != spec.kind:
+            why = f"it serves only version {served.version} of {served.name}, and the study has "
+            why += f"version {spec.kind.version}; submit it again with AIOS {__version__}"
+            raise Invalid("kind_not_allowed", why)
         if submitter != own and submitter not in consent.submitters:
             why = f"{format_address(submitter)} is no --allow-submitter of this site"
             raise Invalid("submitter_not_allowed", why)

@@ -12,17 +12,12 @@ It cannot notice what sets the file system itself back: a snapshot or an image o
 
 import ctypes
 import os
-import platform
 import secrets
 import shutil
 import struct
 from dataclasses import dataclass
-from itertools import count, pairwise, takewhile
 from pathlib import Path
 from typing import Annotated, Final
-
-import numpy as np
-from threadpoolctl import threadpool_info
 
 from compute.contributor.studies.journal import PLAIN_RESULT, StudyJournal, state_lost
 from compute.studies.algorithm import Repeatability
@@ -32,12 +27,10 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import sync_folder
 from p2p_aios.types.studies import SubmitStudy
-from p2p_aios.units import Hash
+from p2p_aios.units import ZERO_HASH, Hash
 
 NOTE: Final = "witness"
 """The journal's file with the `WitnessNote`."""
-STEP_NS_MIN: Final = 10**7
-"""A block lies between two answers of a site. A copy writes them sooner, or in another order."""
 
 _AT_WORKING_FOLDER: Final = -100
 _STATX_BIRTH: Final = 0x800
@@ -52,7 +45,7 @@ class WitnessNote:
     name: Annotated[str, Size(1, 64)]
     identity: Hash
     arithmetic: Hash
-    """Of the machine that has made it."""
+    """Nothing reads it, but stored notes have the field."""
 
 
 class RestoreGuard:
@@ -80,17 +73,15 @@ class RestoreGuard:
         return self._repeatability is not Repeatability.ALWAYS and not has_result
 
     def _is_witnessed(self) -> bool:
-        """False if the study may go on, but needs a new witness."""
+        """False if the study has not begun, and needs its first witness."""
         journal = self._journal
         if (note := journal.read(NOTE, WitnessNote)) is None:
-            if journal.has("start") and not _looks_original(journal):
+            if journal.has("start"):
                 raise _restored()
             return False
-        if _identify(journal.place / note.name) == note.identity:
-            return True
-        if self._repeatability is Repeatability.NEVER or note.arithmetic != _name_arithmetic():
+        if _identify(journal.place / note.name) != note.identity:
             raise _restored()
-        return False
+        return True
 
     def _replace_witness(self) -> None:
         """After a crash at any point, the note names a witness that is there."""
@@ -99,7 +90,7 @@ class RestoreGuard:
         sync_folder(place)
         if (identity := _identify(witness)) is None:
             raise _restored()
-        self._journal.write(NOTE, WitnessNote(witness.name, identity, _name_arithmetic()))
+        self._journal.write(NOTE, WitnessNote(witness.name, identity, ZERO_HASH))
         for earlier in set(place.glob(f"{NOTE}-*")) - {witness}:
             shutil.rmtree(earlier)
         sync_folder(place)
@@ -113,19 +104,6 @@ def find_repeatability(spec: SubmitStudy, attachment: bytes) -> Repeatability:
     if isinstance(algorithm.repeats, Repeatability):
         return algorithm.repeats
     return algorithm.repeats(read_asked(spec), attachment)
-
-
-def _looks_original(journal: StudyJournal) -> bool:
-    """For a study that release 0.13.0 has begun, which made no witness.
-
-    A folder's two times differ once a tool has set one of them, as `cp -a`, `tar` and `rsync -a`
-    do. A copy that keeps no times shows in those of the answers, if there are several.
-    """
-    folder = journal.place.stat()
-    answers = takewhile(Path.exists, (journal.place / f"answer-{step}" for step in count()))
-    written_ns = [answer.stat().st_mtime_ns for answer in answers]
-    are_apart = all(later - earlier >= STEP_NS_MIN for earlier, later in pairwise(written_ns))
-    return are_apart and folder.st_ctime_ns == folder.st_mtime_ns
 
 
 def _identify(witness: Path) -> Hash | None:
@@ -145,18 +123,6 @@ def _read_birth_ns(path: Path) -> int | None:
         return None
     mask, seconds, nanoseconds = _STATX.unpack_from(told)
     return seconds * 10**9 + nanoseconds if mask & _STATX_BIRTH else None
-
-
-def _name_arithmetic() -> Hash:
-    """All on which the rounding of numpy depends."""
-    libraries = {
-        repr((library["version"], library.get("architecture"), library["num_threads"]))
-        for library in threadpool_info()
-        if library["user_api"] == "blas"
-    }
-    instructions = np.show_config("dicts").get("SIMD Extensions")
-    machine = platform.machine(), os.cpu_count(), np.__version__, instructions, sorted(libraries)
-    return sha256(repr(machine).encode())
 
 
 def _restored() -> Invalid:

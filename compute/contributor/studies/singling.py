@@ -63,14 +63,11 @@ class CohortCounts:
 
 def find_singling(
     rows: int,
-    counts: CohortCounts | None,
+    counts: CohortCounts,
     rules: DisclosureRules,
     derived: DerivedSketch | None = None,
 ) -> list[str]:
-    """Why the owner must decide on a study that uses so many rows of this site.
-
-    counts: None if an earlier version of the program has copied the rows.
-    """
+    """Why the owner must decide on a study that uses so many rows of this site."""
     rules = strictest([rules])
     if rows < rules.cohort_min:
         return [
@@ -78,8 +75,6 @@ def find_singling(
             f"{rules.cohort_min}, so the totals may show its single people, or the figures of "
             "another site"
         ]
-    if counts is None:
-        return ["its rows were copied before an upgrade, so its cohort has not been checked"]
     findings = [
         f"the cohort narrows the analysed column {quoted(column)} to one value or a few"
         for column in counts.narrowed

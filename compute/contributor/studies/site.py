@@ -5,7 +5,6 @@ Events say when to look, and only proofs are believed. Without events, each step
 
 import logging
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -17,14 +16,12 @@ from compute.contributor.studies.attending import AttendedStudy
 from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.journal import list_journals
 from compute.contributor.studies.leaving import EndedStudy
-from compute.studies.registry import has_rounds
 from compute.studies.rounds.last_round import gives_last_round
 from compute.studies.sealing import box_key, offer_secret
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.studies.records import NAME, SITE_OFFERS, STUDIES
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.types.event import Event
 from p2p_aios.types.studies import (
     OfferStudies,
@@ -96,28 +93,18 @@ class OfferedSite:
                 self._open[id] = AttendedStudy(self.holdings, id)
         self._looked.set()
         await self._close_ended(visit)
-        offer = await self._fit_offer(visit, listed.offer if listed else None)
-        if (listed.offer != offer) if listed else offer.kinds:
+        if listed is None and self._offer.kinds:
             with visit.contact.patiently():
-                await require_chapter(visit.client, NAME, 1, "a site")
-            return offer
+                await require_newest(visit.client, "a site", NAME)
+            return self._offer
+        if listed is not None and listed.offer != self._offer:
+            return self._offer
         if not self._is_offered:
             self._is_offered = True
             kinds = ", ".join(self.holdings.studies.offered_names)
             log.info("studies on offer: %s", kinds or "none")
             self._offered()
         return None
-
-    async def _fit_offer(self, visit: NodeVisit, listed: OfferStudies | None) -> OfferStudies:
-        """Leave out the versions with rounds, until the chain has the rules for them."""
-        kinds = tuple(kind for kind in self._offer.kinds if not has_rounds(kind))
-        if listed == self._offer or kinds == self._offer.kinds:
-            return self._offer
-        chapters = (await visit.watch.prove(ACTIVE)).record
-        editions = chapters.editions if chapters else ()
-        if any(edition.chapter == NAME and edition.version >= 2 for edition in editions):
-            return self._offer
-        return replace(self._offer, kinds=kinds)
 
     async def _close_ended(self, visit: NodeVisit) -> None:
         journals = list_journals(self.holdings.folder)

@@ -67,7 +67,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, require
 from p2p_aios.system.files import sync_folder, write_new
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.tables.names import column_key, listed
@@ -111,9 +111,7 @@ class RowSnapshot:
         return self.manifest.use
 
     def concerns(self, rules: DisclosureRules) -> list[str]:
-        counts = self.manifest.cohort
-        if counts is None and self.use.selection == sha256(schema.encode(Cohort())):
-            counts = CohortCounts()  # An earlier version has copied all rows.
+        counts = require(self.manifest.cohort, "only a study with an ε has no counts")
         return find_singling(self.use.count, counts, rules, self.use.sketches[0].derived)
 
     @property
@@ -177,9 +175,7 @@ def _copy_written(
 ) -> SnapshotManifest:
     """The owner is told the size of the whole table, so that no approval depends on a cell."""
     with hiding_cause(origin, stamp_place(origin.place)):
-        table = read_written_cells(
-            origin, reader, folder, keeps_apart=needs.keeps_apart, reads_types=needs.reads_types
-        )
+        table = read_written_cells(origin, reader, folder)
         version = hash_version(origin)
     wanted, offered = needs.columns or (), table.column_names
     derived = fit_header(cohort.derived, offered)
@@ -215,7 +211,7 @@ def _copy_typed(
     stamp = stamp_place(origin.place)
     with ExitStack() as stack:
         with hiding_cause(origin, stamp):
-            source = open_source(origin, reader, folder, keeps_apart=needs.keeps_apart)
+            source = open_source(origin, reader, folder)
             times = TimeColumns(stack.enter_context(source), needs)
             table = _scan(times.source, origin, needs, cohort)
             offered = list_offered(origin, table)

@@ -42,24 +42,20 @@ log = logging.getLogger(__name__)
 
 
 @contextmanager
-def open_source(
-    origin: DataOrigin, reader: KeyPair, scratch: Path, *, keeps_apart: bool = True
-) -> Iterator[UntypedTable]:
+def open_source(origin: DataOrigin, reader: KeyPair, scratch: Path) -> Iterator[UntypedTable]:
     """scratch: a folder for a file without a name. Raises as `open_untyped` and `run_reader`."""
     options = origin.reading
     if has_images(origin.place):
         yield map_table(open_folder(origin.place, options), origin.use.mapping)
     elif path := _file_of(origin):
         options = replace(options, sheet=origin.use.table or options.sheet)
-        with open_untyped(path, options, keeps_apart=keeps_apart) as table:
+        with open_untyped(path, options) as table:
             yield map_table(table, origin.use.mapping)
     else:
         with TemporaryFile(dir=scratch) as spool:
             trio.run(_spool_dataset, origin, reader, spool)
             options = TableOptions(text=options.text, missing=options.missing)
-            yield UntypedTable(
-                Path("the dataset"), partial(_read_spool, spool), options, keeps_apart=keeps_apart
-            )
+            yield UntypedTable(Path("the dataset"), partial(_read_spool, spool), options)
 
 
 @contextmanager

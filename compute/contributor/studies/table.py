@@ -1,7 +1,6 @@
 """A site's table as the `StudyInput` of one study."""
 
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 from compute.contributor.approval.request import UsedData
@@ -13,7 +12,7 @@ from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.cohort import read_cohort
-from compute.studies.registry import find_algorithm, keeps_apart, read_asked, reads_types
+from compute.studies.registry import find_algorithm, read_asked
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.studies import SubmitStudy
@@ -50,12 +49,7 @@ class TableInput:
             shutil.rmtree(self._folder)
         algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
         asked = read_asked(spec)
-        needs = replace(
-            algorithm.needs(asked),
-            keeps_apart=keeps_apart(spec.kind),
-            reads_types=reads_types(spec.kind),
-        )
-        terms = algorithm.terms(asked)
+        needs, terms = algorithm.needs(asked), algorithm.terms(asked)
         try:
             # Before the snapshot, because its refusals tell something about the rows.
             charge = admit(site.charge_for_submitter(spec.table))

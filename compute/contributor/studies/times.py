@@ -29,20 +29,20 @@ class TimeColumns:
     def __init__(self, stored: UntypedTable, needs: RowNeeds) -> None:
         self._stored, self._needs = stored, needs
         self._counted: dict[str, pa.DataType] = {}
-        self.source = replace(stored, read=self._read) if needs.reads_types else stored
+        self.source = replace(stored, read=self._read)
         """The table as the study reads it."""
 
     def list_types(self, table: ScannedTable, names: Mapping[str, str]) -> tuple[TypedColumn, ...]:
         """List the types for the census. names: from the study's spelling to the table's."""
-        kinds = table.types | self._counted if self._needs.reads_types else {}
+        kinds = table.types | self._counted
         names = {name: own for name, own in names.items() if len(name.encode()) <= TEXT_BYTES_MAX}
         types = {name: time_type(kinds[own]) for name, own in names.items() if own in kinds}
         return tuple(TypedColumn(name, kind) for name, kind in types.items() if kind)
 
     def parts(self, offered: Sequence[str]) -> Iterator[tuple[NamedColumns, NamedColumns]]:
-        """Give these columns of each part with their types, and as release 0.14.0 normalised them.
+        """Give these columns of each part with their types, and as their stored integers.
 
-        The memory of used rows must recognise a row, however a study reads it.
+        The memory of used rows has the integers, however a study reads them.
         """
         if not (names := [name for name in offered if name in self._counted]):
             yield from repeat(({}, {}))
@@ -64,7 +64,7 @@ class TimeColumns:
             return replace_columns(cells, stored)
         # Arrow writes a time of day with as many decimals as the site's file has.
         clocks = (head.name for head in cells.schema if pa.types.is_time(head.type))
-        texts = {name: cell_texts(cells[name]) for name in clocks if self._needs.reads_types}
+        texts = {name: cell_texts(cells[name]) for name in clocks}
         return replace_columns(cells, texts)
 
     def _read(self) -> Iterator[pa.Table]:

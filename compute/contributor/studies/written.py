@@ -40,44 +40,22 @@ _TESTS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": op
 _TIME_ENDING: Final = re.compile(r"([T ]\d\d:\d\d:\d\d)(\.\d+)?Z?$")
 
 
-def read_written_cells(
-    origin: DataOrigin,
-    reader: KeyPair,
-    scratch: Path,
-    *,
-    keeps_apart: bool = True,
-    reads_types: bool = True,
-) -> pa.Table:
+def read_written_cells(origin: DataOrigin, reader: KeyPair, scratch: Path) -> pa.Table:
     """The offered columns as text, with codebooks. Raises as `load_strictly` and `open_source`."""
     if isinstance(origin.place, Path) and not origin.place.is_dir():
-        return read_written_file(
-            origin.place,
-            origin.use,
-            origin.reading,
-            keeps_apart=keeps_apart,
-            reads_types=reads_types,
-        )
+        return read_written_file(origin.place, origin.use, origin.reading)
     with open_source(origin, reader, scratch) as source:
-        parts = map(restore_types, source.read()) if reads_types else source.read()
-        table = _as_texts(plain_types(pa.concat_tables(parts, promote_options="default")))
-    return attach_codebooks(table, {}) if keeps_apart else table
+        parts = map(restore_types, source.read())
+        return _as_texts(plain_types(pa.concat_tables(parts, promote_options="default")))
 
 
-def read_written_file(
-    path: Path,
-    use: TableUse,
-    reading: TableOptions,
-    *,
-    keeps_apart: bool = True,
-    reads_types: bool = True,
-) -> pa.Table:
-    written = load_strictly(path, replace(use, label=""), reading, keeps_apart=keeps_apart)
+def read_written_file(path: Path, use: TableUse, reading: TableOptions) -> pa.Table:
+    written = load_strictly(path, replace(use, label=""), reading)
     spelling = replace(written.spelling, is_for_notations=True)
-    table = written.spelled(spelling).select(written.features)
-    table = _as_texts(plain_types(table) if reads_types else table)
+    table = _as_texts(plain_types(written.spelled(spelling).select(written.features)))
     books = written.loaded.codebooks
     offered = {name: books[name] for name in written.features if name in books}
-    return attach_codebooks(table, offered) if keeps_apart else table
+    return attach_codebooks(table, offered)
 
 
 def derive_written(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Table:
@@ -86,13 +64,10 @@ def derive_written(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Tabl
     derived = fit_header(derived, offered)
     names = [column.name for column in derived]
     sources = {match_column(name, offered) for name in find_sources(derived, names)}
-    codebooks = attached_codebooks(table)
-    clean = _clean if codebooks is None else _clean_in_utc
     rows = pa.table(
-        {own: map_values(table[own].combine_chunks(), clean, pa.string()) for own in sources}
+        {own: map_values(table[own].combine_chunks(), _clean, pa.string()) for own in sources}
     )
-    if codebooks is not None:
-        rows = attach_codebooks(rows, extend_codebooks(codebooks, derived))
+    rows = attach_codebooks(rows, extend_codebooks(attached_codebooks(table), derived))
     rows = add_derived(derived, rows)
     for name in names:
         cells = rows[name].combine_chunks()
@@ -111,20 +86,17 @@ def note_written_na(table: pa.Table) -> Iterator[str]:
 
 
 def _clean(text: str) -> str | None:
+    if ":" in text and reads_as_moment(text):
+        text = value_key(text)  # It is in UTC.
     if value_key(text) in MISSING_KEYS and text.strip() not in LEVEL_WORDS:
         return None
     return _TIME_ENDING.sub(r"\1", text.strip())
 
 
-def _clean_in_utc(text: str) -> str | None:
-    return _clean(value_key(text) if ":" in text and reads_as_moment(text) else text)
-
-
 def judge_cells(table: pa.Table, column: str, term: CohortTerm) -> pa.ChunkedArray:
     """A test of `--where`. Its values say whether numbers, dates or texts are compared."""
     test = _TESTS.get(term.operator, operator.eq)
-    codebooks = attached_codebooks(table)
-    book = codebook_of(column, codebooks or {})
+    book = codebook_of(column, attached_codebooks(table))
     texts = (*term.values, *spell_shared(term.values, book))
     values = [(as_number(text), as_date(text), value_key(text)) for text in texts]
 
@@ -134,7 +106,7 @@ def judge_cells(table: pa.Table, column: str, term: CohortTerm) -> pa.ChunkedArr
         answers, own_number, own_date = [-1], as_number(key), as_date(key)
         for number, date, word in values:
             if number is not None and own_number is not None:
-                is_long = codebooks is not None and min(abs(number), abs(own_number)) >= 2**53
+                is_long = min(abs(number), abs(own_number)) >= 2**53
                 answers.append(
                     test(Decimal(key), Decimal(word)) if is_long else test(own_number, number)
                 )

@@ -49,28 +49,8 @@ def take_turn(folder: Path, order: dict[str, Any]) -> dict[str, Any]:
     return reply
 
 
-def take_step(folder: Path, order: dict[str, Any]) -> dict[str, Any]:
-    """The same for versions 1 and 2. The files `arrays` and `state` are read, and written again."""
-    state = folder / "state"
-    host = ClientHost(order, state if state.stat().st_size else None)
-    sent = read_messages(order["messages"])
-    arrays = records.unpack_arrays((folder / "arrays").read_bytes())
-    exchange = Exchange(
-        sent,
-        lambda: records.record_of(arrays.items()),
-        lambda trained: (folder / "arrays").write_bytes(records.pack_arrays(trained)),
-    )
-    reply = {}
-    for phase, number in order["phases"]:
-        if sent[phase] and host.serves(phase):
-            config = sent[phase][min(number, len(sent[phase])) - 1]
-            reply[phase] = host.talk(phase, number, config, exchange)
-    host.save_state(state)
-    return reply
-
-
 class ClientHost:
-    def __init__(self, order: dict[str, Any], state: Path | str | None = None) -> None:
+    def __init__(self, order: dict[str, Any], state: str | None = None) -> None:
         # Collections among Flower's modules would take a quarter of the time of a short step.
         gc.disable()
         from flwr.app import Context, RecordDict
@@ -156,7 +136,7 @@ class ClientHost:
         return reply.content
 
 
-def _load_state(path: Path | str) -> Any:
+def _load_state(path: str) -> Any:
     with open(path, "rb") as file:
         return pickle.load(file)
 

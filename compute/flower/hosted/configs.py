@@ -39,8 +39,8 @@ def find_config(schedule: Mapping[str, Any], number: int) -> dict[str, Any] | No
     return None if SKIPS in config else config
 
 
-def write_messages(sent: object, separators: tuple[str, str] | None = None) -> str:
-    return json.dumps(sent, default=lambda data: {"$bytes": data.hex()}, separators=separators)
+def write_messages(sent: object) -> str:
+    return json.dumps(sent, default=lambda data: {"$bytes": data.hex()}, separators=(",", ":"))
 
 
 def read_messages(text: str) -> Any:

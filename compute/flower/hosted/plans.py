@@ -1,6 +1,5 @@
 """Notes what the ServerApp's strategy would send, and how it would aggregate."""
 
-from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NoReturn
@@ -14,9 +13,7 @@ from compute.flower.hosted.made_up import make_manager
 from compute.flower.hosted.rehearsal import rehearse
 from compute.flower.hosted.server import StartedStrategy, is_own, run_server
 
-PLAIN_STRATEGIES: Final = ("FedAvg", "FedAvgM", "FedProx")
-"""Those of versions 1 and 2."""
-STRATEGIES: Final = (*PLAIN_STRATEGIES, "FedAdam", "FedYogi", "FedAdagrad")
+STRATEGIES: Final = ("FedAvg", "FedAvgM", "FedProx", "FedAdam", "FedYogi", "FedAdagrad")
 
 
 def plan_rounds(folder: Path, order: dict[str, Any]) -> NoReturn:
@@ -24,8 +21,9 @@ def plan_rounds(folder: Path, order: dict[str, Any]) -> NoReturn:
     client = ClientHost(order)
 
     def plan(started: StartedStrategy) -> dict[str, Any]:
-        started, strategy = _with_rounds(started, order), started.strategy
-        base = _find_base(strategy, STRATEGIES)
+        started = replace(started, rounds=order["rounds"] or started.rounds)
+        strategy = started.strategy
+        base = _find_base(strategy)
         overrides = subclasses.find_overrides(started, base)
         outline = _outline(started)
         if not 1 <= started.rounds <= order["rounds_max"]:
@@ -36,7 +34,7 @@ def plan_rounds(folder: Path, order: dict[str, Any]) -> NoReturn:
         if overrides.keys() - subclasses.NEVER_REHEARSED:
             configs = rehearse(started, base, arrays, order["sites"], folder / "rehearsal")
         else:
-            configs = _list_configs(started, started.rounds)
+            configs = _list_configs(started)
         train, evaluate = map(make_schedule, configs)
         sent = _describe_api(started) | {"train": train, "evaluate": evaluate}
         return outline | {
@@ -44,49 +42,13 @@ def plan_rounds(folder: Path, order: dict[str, Any]) -> NoReturn:
             "subclass": "" if type(strategy) is base else type(strategy).__name__,
             "unused": [name for name, has_effect in overrides.items() if not has_effect],
             "optimizer": optimizer,
-            "messages": write_messages(sent, (",", ":")),
+            "messages": write_messages(sent),
         }
 
     run_server(order, plan)
 
 
-def record_plan(folder: Path, order: dict[str, Any]) -> NoReturn:
-    """The same for versions 1 and 2. The start weights are packed into the file `arrays`."""
-    client = ClientHost(order)
-
-    def record(started: StartedStrategy) -> dict[str, Any]:
-        started, strategy = _with_rounds(started, order), started.strategy
-        name = type(strategy).__name__
-        if _find_base(strategy, PLAIN_STRATEGIES) is not type(strategy):
-            refuse(f"the app's own strategy {name}", _advise(PLAIN_STRATEGIES))
-        if getattr(strategy, "server_learning_rate", 1) != 1:
-            refuse(f"{name} with a server_learning_rate other than 1")
-        outline, sent = _outline(started), _describe_api(started)
-        configs = _list_configs(started, max(1, min(started.rounds, order["rounds_max"])))
-        for phase, listed in zip(("train", "evaluate"), configs, strict=True):
-            sent[phase] = kept = [config for config in listed if config is not None]
-            while len(kept) > 1 and (kept[-1] is kept[-2] or kept[-1] == kept[-2]):
-                kept.pop()
-        arrays = _find_start(started, client)
-        size = sum(array.nbytes for array in arrays.values())
-        if size <= order["bytes_max"]:
-            (folder / "arrays").write_bytes(records.pack_arrays(arrays))
-        return outline | {
-            "strategy": name,
-            "momentum": getattr(strategy, "server_momentum", None),
-            "messages": write_messages(sent),
-            "values": sum(array.size for array in arrays.values()),
-            "bytes": size,
-        }
-
-    run_server(order, record)
-
-
-def _with_rounds(started: StartedStrategy, order: dict[str, Any]) -> StartedStrategy:
-    return replace(started, rounds=order["rounds"] or started.rounds)
-
-
-def _find_base(strategy: Any, known: Sequence[str]) -> type:
+def _find_base(strategy: Any) -> type:
     """Find the strategy of Flower that this one is, or extends."""
     parents = type(strategy).__mro__
     name = type(strategy).__name__
@@ -95,14 +57,10 @@ def _find_base(strategy: Any, known: Sequence[str]) -> type:
     base, *others = (parent for parent in parents if not is_own(parent))
     if base.__name__.startswith(("DifferentialPrivacy", "DPFedAvg")):
         refuse(f"differential privacy ({name})", "`aios study train --epsilon` has an ε")
-    if base.__name__ not in known or not all(issubclass(base, other) for other in others):
+    if base.__name__ not in STRATEGIES or not all(issubclass(base, other) for other in others):
         whose = "the app's own" if is_own(strategy) else "the"
-        refuse(f"{whose} strategy {name}", _advise(known))
+        refuse(f"{whose} strategy {name}", f"use {', '.join(STRATEGIES[:-1])} or {STRATEGIES[-1]}")
     return base
-
-
-def _advise(known: Sequence[str]) -> str:
-    return f"use {', '.join(known[:-1])} or {known[-1]}"
 
 
 def _outline(started: StartedStrategy) -> dict[str, Any]:
@@ -127,9 +85,10 @@ def _describe_api(started: StartedStrategy) -> dict[str, Any]:
     return {"api": "Message", "keys": keys}
 
 
-def _list_configs(started: StartedStrategy, rounds: int) -> tuple[RoundConfigs, RoundConfigs]:
+def _list_configs(started: StartedStrategy) -> tuple[RoundConfigs, RoundConfigs]:
     """List what Flower's own classes send for training and for evaluation."""
-    strategy, numbers = started.strategy, range(1, rounds + 1)
+    strategy, rounds = started.strategy, started.rounds
+    numbers = range(1, rounds + 1)
     key = "proximal_mu" if started.is_legacy else "proximal-mu"
     is_proximal = any(parent.__name__ == "FedProx" for parent in type(strategy).__mro__)
     mu = {key: strategy.proximal_mu} if is_proximal else {}

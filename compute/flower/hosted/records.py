@@ -1,4 +1,4 @@
-"""Between numpy's arrays and Flower's records, and the packed arrays of versions 1 and 2."""
+"""Between numpy's arrays and Flower's records, and the packed arrays of superseded studies."""
 
 import io
 import json

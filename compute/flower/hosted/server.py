@@ -68,19 +68,15 @@ def evaluate_result(folder: Path, order: dict[str, Any]) -> NoReturn:
     ClientHost(order)
 
     def evaluate(started: StartedStrategy) -> dict[str, Any]:
-        from flwr.app import ArrayRecord
         from flwr.common import Parameters
 
         order["doing"], record = "evaluate_fn", read_record(Path(order["weights"]))
-        # The files of versions 1 and 2 have lost the order of their arrays.
         if started.is_legacy:
-            names = sorted(record, key=lambda name: (len(name), name))
-            parameters = Parameters([record[name].data for name in names], NUMPY)
+            parameters = Parameters([array.data for array in record.values()], NUMPY)
             found = started.strategy.evaluate(order["rounds"], parameters)
             metrics = {"loss": found[0], **found[1]} if found else {}
         else:
-            ordered = ArrayRecord({name: record[name] for name in started.arrays if name in record})
-            metrics = started.evaluate_fn(order["rounds"], ordered) or {}
+            metrics = started.evaluate_fn(order["rounds"], record) or {}
         return {"metrics": {str(name): _make_plain(value) for name, value in metrics.items()}}
 
     run_server(order, evaluate)

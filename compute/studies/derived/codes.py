@@ -1,7 +1,7 @@
 """The numbers behind the levels of a column: the codes of SPSS, Stata or SAS, or their positions.
 
 They give the order of the levels, and the values of `as.numeric`. A site's rows carry them in the
-metadata of their table, except in the versions of studies that have no `RowNeeds.keeps_apart`.
+metadata of their table.
 """
 
 import json
@@ -67,9 +67,9 @@ def attach_codebooks(rows: pa.Table, codebooks: Codebooks) -> pa.Table:
     return rows.replace_schema_metadata({_METADATA_KEY: encode_codebooks(codebooks)})
 
 
-def attached_codebooks(rows: pa.Table) -> Codebooks | None:
+def attached_codebooks(rows: pa.Table) -> Codebooks:
     text = (rows.schema.metadata or {}).get(_METADATA_KEY)
-    return None if text is None else decode_codebooks(text.decode())
+    return {} if text is None else decode_codebooks(text.decode())
 
 
 def encode_codebooks(codebooks: Codebooks) -> str:

@@ -46,7 +46,6 @@ _OF_NUMBERS: Final[dict[str, Callable[..., Any]]] = {
     "exp": np.exp,
     "sqrt": np.sqrt,
     "abs": np.abs,
-    "as.numeric": np.positive,
 }
 _ORDERINGS: Final = {"<": pc.less, "<=": pc.less_equal, ">": pc.greater, ">=": pc.greater_equal}
 _JOINTS: Final = {"and": pc.and_kleene, "or": pc.or_kleene, "not": pc.invert}
@@ -126,8 +125,8 @@ def _apply(part: RowExpression, operands: list[pa.Array], rows: pa.Table) -> pa.
             return map_values(as_texts(operands[0]), _read_year, pa.float64())
         case "as.Date":
             return map_values(as_texts(operands[0]), as_day, pa.string())
-        case "as.numeric" if (codebooks := attached_codebooks(rows)) is not None:
-            return as_codes(operands[0], find_codes(part.operands[0], codebooks))
+        case "as.numeric":
+            return as_codes(operands[0], find_codes(part.operands[0], attached_codebooks(rows)))
         case "cut":
             return _cut(_numbers(operands[0]), CutBands.read(part.values))
         case "factor" | "fct_collapse":

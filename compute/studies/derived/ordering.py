@@ -14,12 +14,12 @@ from compute.studies.cohort import (
     parse_where,
     read_cohort,
     spell_column,
-    write_cohort,
 )
 from compute.studies.derived.expression import ColumnLabel, DerivedColumn
 from compute.studies.derived.parsing import parse_definition, parse_implied
 from compute.studies.regression.terms import EXPRESSION
 from compute.studies.rows import RowNeeds, distinct_columns
+from compute.studies.settings import write_settings
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 
@@ -43,7 +43,7 @@ def order_cohort(
     derived += _find_implied([name for name in wanted if column_key(name) not in named], options)
     if not (where or derived or labels):
         return ""
-    text = write_cohort(Cohort(parse_where(where or "").terms, tuple(derived), labels))
+    text = write_settings(Cohort(parse_where(where or "").terms, tuple(derived), labels))
     if len(text.encode()) > COHORT_BYTES_MAX:
         why = "--derive and --where are too long together; leave out what this study does not use"
         raise Invalid("study_malformed", why)
@@ -57,7 +57,7 @@ def drop_implied(text: str, is_column: Callable[[str], bool]) -> str:
     if kept == cohort.derived:
         return text
     cohort = replace(cohort, derived=kept)
-    return "" if cohort == Cohort() else write_cohort(cohort)
+    return "" if cohort == Cohort() else write_settings(cohort)
 
 
 def _list_texts(derive: Definitions) -> list[str]:

@@ -23,6 +23,7 @@ OWN_CONSENT: Final = (
     "the result of --meta has each site's own estimates. For these, their forest plot and "
     "--meta-method reml, real sites must agree with --allow-site-figures"
 )
+POOLED_SITES_MIN: Final = 3
 HIDING_SITES: Final = 5
 
 
@@ -38,21 +39,19 @@ def contributors_min(rules: DisclosureRules, sites: int, version: int) -> int:
     """Count the sites that a pooled coefficient needs. sites: all that the study names."""
     if rules.allows_site_figures:
         return 2
-    return HIDING_SITES if sites >= HIDING_SITES and version > 2 else 3
+    return HIDING_SITES if sites >= HIDING_SITES and version > 2 else POOLED_SITES_MIN
 
 
-def find_concerns(
-    settings: MetaSettings, rules: DisclosureRules, sites: int, version: int = 3
-) -> list[str]:
+def find_concerns(settings: MetaSettings, rules: DisclosureRules, sites: int) -> list[str]:
     """Tell the owner of a site if the totals can show estimates that its rules keep private."""
     if not settings.meta or settings.meta_method == REML or rules.allows_site_figures:
         return []
-    if contributors_min(rules, sites, version) > min(sites, HIDING_SITES - 1):
+    if not POOLED_SITES_MIN <= sites < HIDING_SITES:
         return []
-    few = f"only {sites} sites" if sites < HIDING_SITES else f"as few as 3 of the {sites} sites"
     return [
-        f"the meta-analysis pools {few}, so another site can work out your own estimates and "
-        "their standard errors, although you do not allow figures of your site alone"
+        f"the meta-analysis pools only {sites} sites, so another site can work out your own "
+        "estimates and their standard errors, although you do not allow figures of your site "
+        "alone"
     ]
 
 

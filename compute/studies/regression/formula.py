@@ -11,7 +11,6 @@ from compute.studies.derived.parsing import parse_implied
 from compute.studies.regression.splines import SPLINE_ADVICE, read_spline
 from compute.studies.regression.terms import (
     CATEGORY,
-    EXPRESSION,
     FACTORS_MAX,
     NUMERAL,
     PLAIN,
@@ -123,19 +122,6 @@ def parse_factor(text: str) -> Factor:
     except Invalid:
         return Factor(text)
     return factor
-
-
-def require_first_version(terms: Iterable[ModelTerm], typed: str | None = "") -> None:
-    """Refuse what release 0.13.0 cannot calculate. Raises Invalid(`study_malformed`).
-
-    typed: the formula, where quotes make `I(a/b)` a name. None for settings, which have only names.
-    """
-    for term in terms:
-        for factor in term:
-            is_quoted = typed is None or re.search(f"[`'\"]{re.escape(factor.column)}", typed)
-            if factor.form == SPLINE or (EXPRESSION.fullmatch(factor.column) and not is_quoted):
-                why = f"the term {quoted(factor.name)} needs version 2 of this kind of study"
-                raise Invalid("study_malformed", why)
 
 
 class _FormulaReader:

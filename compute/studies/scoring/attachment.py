@@ -9,7 +9,6 @@ from compute.features.api import (
     check_features_fit,
     decode_features,
     encode_features,
-    fall_back,
     inputs_of,
 )
 from compute.features.document import (
@@ -73,9 +72,7 @@ class ModelOutline:
 def pack_model(model: TrainedModel) -> tuple[ModelOutline, bytes]:
     """Raises Invalid: `study_model_unfit`, `study_too_large`."""
     family, weights = model.family, write_parameters(model.parameters)
-    # Without the types that change no reading, the sites of release 0.14.0 can score it.
-    features, _ = fall_back(model.features, 3) or (model.features, [])
-    packed = AttachedModel(family.spec, encode_features(features), family.documents, weights)
+    packed = AttachedModel(family.spec, encode_features(model.features), family.documents, weights)
     if len(attachment := schema.encode(packed)) > ATTACHMENT_BYTES_MAX:
         raise Invalid("study_too_large", f"a model may have {ATTACHMENT_BYTES_MAX >> 20} MiB")
     return outline_model(attachment, weights, model.features), attachment

@@ -50,12 +50,6 @@ def is_asked(settings: object) -> bool:
     return getattr(settings, "leaves_site_out", False)
 
 
-def refuse_in_version_1(is_given: bool) -> None:
-    if is_given:
-        why = "--leave-site-out needs a release after 0.13.0 at every site"
-        raise Invalid("wish_malformed", why)
-
-
 def require_consent(settings: object, rules: DisclosureRules) -> None:
     """Raises Invalid(`model_disclosive`)."""
     if is_asked(settings) and not _is_allowed(rules):

@@ -9,11 +9,9 @@ import pytest
 from compute.contributor.owner.rules import add_rule
 from compute.contributor.studies.part import StudyStopped
 from compute.studies.kinds.train.algorithm import ALGORITHM as TRAIN
-from compute.studies.registry import find_algorithm
 from compute.studies.rules import DisclosureRules
 from compute.studies.scoring.questions import CountScores
 from compute.studies.training import comparison
-from p2p_aios.types.studies import StudyKind
 from tests.compute.contributor.clinics import (
     ALL,
     NAMES,
@@ -23,6 +21,7 @@ from tests.compute.contributor.clinics import (
     patients,
 )
 from tests.studies.local import frame_of, trace
+from tests.studies.superseded import superseded
 
 INPUTS = ["age", "bmi", "zip", "visits"]
 TERMS = [*INPUTS, *(f"{a}:{b}" for n, a in enumerate(INPUTS) for b in INPUTS[:n]), "age:bmi:zip"]
@@ -102,7 +101,7 @@ def test_partners_see_most_labels_alone_in_the_bins_of_version_1(monkeypatch):
     frames = [patients(seed, 150)[["age", "bmi", "cd4"]] for seed in range(3)]
     frames = [frame.assign(ill=(frame.bmi + frame.cd4 / 99 > 32) * 1) for frame in frames]
     frames = [frame.drop(columns="cd4") for frame in frames]
-    first = find_algorithm(StudyKind("train", 1))
+    first = superseded("train", 1)
     settings, rules = first.make("ill", model="linear"), DisclosureRules()
 
     def first_of(question):
@@ -113,7 +112,6 @@ def test_partners_see_most_labels_alone_in_the_bins_of_version_1(monkeypatch):
     bins = np.reshape(total[: first_of(question).layout[0][0]], (-1, 2))
     assert bins[bins.min(axis=1) == 0].sum() > bins.sum() / 2
     assert "read the label" in TRAIN.discloses(settings, rules)
-    assert "read the label" in find_algorithm(StudyKind("score", 1)).discloses(None, rules)
 
 
 def test_a_listed_column_that_is_zero_for_most_rows_shows_a_person_within_a_group(tmp_path):

@@ -21,9 +21,7 @@ def lines_of(site, attempt):
     return dict(describe_filed(site.desk.latest(attempt.id), site.desk.known()))
 
 
-@pytest.mark.parametrize(
-    "kind", [version for kind in KINDS for version in kind.versions], ids=lambda kind: kind.name
-)
+@pytest.mark.parametrize("kind", [kind.versions[-1] for kind in KINDS], ids=lambda kind: kind.name)
 def test_each_kind_has_its_own_words(kind):
     silent = Algorithm(kind, None, None, None, None, 0)
     assert find_algorithm(kind).discloses is not silent.discloses

@@ -13,8 +13,7 @@ import pytest
 from compute.contributor.studies import restoring
 from compute.contributor.studies.journal import KeptStudyKey, StudyJournal
 from compute.contributor.studies.restoring import Repeatability, RestoreGuard, find_repeatability
-from compute.sdk.studies import order_earlier, order_study
-from compute.studies.kinds.fedavg.algorithm_v3 import TrainNetwork
+from compute.sdk.studies import order_study
 from compute.studies.registry import KINDS
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StopCause, StudyId, StudyStatus
@@ -27,16 +26,14 @@ from tests.compute.contributor.test_study_site import (  # noqa: F401
     hurry,
     sites,
 )
-from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.releases.trained.stored import unpacked
 from tests.releases.trained.training import MODULE
 from tests.studies.test_fedavg import CNN, bars
-from tests.studies.trained import patients
 
 LOST = (StopCause.FAILED, "study_state_lost")
 AVERAGING = replace(ALL, rules=replace(RULES, allows_averaging=True))
-MODULE_STEP, PLAIN_STEP = 12, 14
-"""In which the sites send the changes of a round."""
+MODULE_STEP = 12
+"""A step of the rounds."""
 TOOLS = {
     "cp -a": ("cp -a site backup", "rm -r site && cp -a backup site"),
     "cp -r": ("cp -r site backup", "rm -r site && cp -r backup site"),
@@ -51,25 +48,23 @@ TOOLS = {
 class SiteFolder:
     """The journal of a study, whose guard is new for each call, as after a crash."""
 
-    def __init__(self, root, repeatability=Repeatability.NEVER, *, has_witness=True):
+    def __init__(self, root):
         (root / "site").mkdir()
-        self.root, self.repeatability, self.has_witness = root, repeatability, has_witness
+        self.root = root
         self.journal, self.step = StudyJournal(root / "site", StudyId(ZERO_HASH)), 0
         self.journal.create()
-        if has_witness:
-            self.guard.check()
+        self.guard.check()
         self.journal.write("start", KeptStudyKey(ZERO_HASH))
         self.answer()
         self.answer()
 
     @property
     def guard(self):
-        return RestoreGuard(self.journal, self.repeatability)
+        return RestoreGuard(self.journal, Repeatability.NEVER)
 
     def answer(self):
         self.journal.write(f"answer-{self.step}", KeptStudyKey(ZERO_HASH))
-        if self.has_witness:
-            self.guard.note_leaving()
+        self.guard.note_leaving()
         self.step += 1
         time.sleep(0.03)
 
@@ -80,29 +75,23 @@ class SiteFolder:
 
     def lose_an_answer(self, tool="cp -a"):
         self.run(TOOLS[tool][0])
-        if self.has_witness:
-            self.guard.check()
-        elif "rsync" in tool:
-            time.sleep(1)  # It compares whole seconds.
+        self.guard.check()
         self.answer()
         self.run(TOOLS[tool][1])
 
 
-@pytest.mark.parametrize("has_witness", [True, False], ids=["new", "begun by 0.13.0"])
 @pytest.mark.parametrize("tool", TOOLS)
-def test_each_tool_is_noticed_also_after_another_restart(tmp_path, tool, has_witness):
-    site = SiteFolder(tmp_path, has_witness=has_witness)
+def test_each_tool_is_noticed_also_after_another_restart(tmp_path, tool):
+    site = SiteFolder(tmp_path)
     site.lose_an_answer(tool)
     for act in (site.guard.check, site.guard.note_leaving, site.guard.check):
         with pytest.raises(Invalid, match="study_state_lost"):
             act()
 
 
-def test_a_study_of_the_last_release_goes_on_where_it_was_and_is_guarded_from_then_on(tmp_path):
-    site = SiteFolder(tmp_path, has_witness=False)
-    site.guard.check()
-    site.has_witness = True
-    site.lose_an_answer()
+def test_a_begun_study_without_its_witness_counts_as_restored(tmp_path):
+    site = SiteFolder(tmp_path)
+    (site.journal.place / restoring.NOTE).unlink()
     with pytest.raises(Invalid, match="restored or copied"):
         site.guard.check()
 
@@ -140,17 +129,6 @@ def test_a_crash_while_the_witness_changes_is_no_restore(tmp_path, monkeypatch, 
     assert len([*site.journal.place.glob("witness-*")]) == 1
 
 
-def test_a_seeded_training_goes_on_only_with_the_same_arithmetic(tmp_path, monkeypatch):
-    site = SiteFolder(tmp_path, Repeatability.ON_THIS_MACHINE)
-    site.lose_an_answer()
-    site.guard.check()
-    monkeypatch.setattr("platform.machine", lambda: "another")
-    site.guard.check()
-    site.run("cp -a site copy && rm -r site && mv copy site")
-    with pytest.raises(Invalid, match="study_state_lost"):
-        site.guard.check()
-
-
 def test_a_site_that_has_the_result_may_still_sign_it(tmp_path):
     site = SiteFolder(tmp_path)
     site.journal.keep_result(b"sealed", b"plain")
@@ -163,17 +141,10 @@ def test_which_kinds_can_give_another_vector(tmp_path):
         spec = SimpleNamespace(kind=order.kind, settings=order.settings, rounds=None)
         return find_repeatability(spec, order.attachment)
 
-    def of(kind, **options):
-        return repeats(order_study(kind, label="y", **options))
-
-    base = write_pretrained(tmp_path / "bert", BERT)
-    assert of("fedavg") is Repeatability.ON_THIS_MACHINE
-    assert of("fedavg", module="nets:Net") is Repeatability.NEVER
-    assert of("fedavg", model="lora", base=base, text="note") is Repeatability.NEVER
-    order, third = order_study("fedavg", label="y"), order_third(label="y")
+    order = order_study("fedavg", label="y")
     kinds = {
-        kind.name: repeats(replace(order if kind == order.kind else third, kind=kind))
-        for kind in [version for kind in KINDS for version in kind.versions]
+        kind.name: repeats(replace(order, kind=kind.versions[-1]))
+        for kind in KINDS
         if kind.name != "score"
     }
     assert {name for name in kinds if kinds[name] is not Repeatability.ALWAYS} == {
@@ -188,12 +159,6 @@ def test_which_kinds_can_give_another_vector(tmp_path):
             assert repeats(order) is expected
 
 
-def order_third(**options):
-    """The last version whose rounds are ordinary sums."""
-    order = order_study("fedavg", **options)
-    return order_earlier(order, replace(order.kind, version=3), "", lambda _: None)
-
-
 async def start_averaging(sites, rows, **options):  # noqa: F811
     for site, file in enumerate(sites.files):
         rows(60, site).to_csv(file, index=False)
@@ -204,29 +169,12 @@ async def start_averaging(sites, rows, **options):  # noqa: F811
 @pytest.mark.skipif(not find_spec("torch"), reason="needs the extra `torch`")
 async def test_a_module_survives_a_restart_and_ends_with_a_restore(sites, monkeypatch):  # noqa: F811
     start = await start_averaging(sites, bars, consent=replace(CONSENT, modules=frozenset({CNN})))
-    order = order_third(label="y", module=CNN, rounds=3, epochs=1)
+    order = order_study("fedavg", label="y", module=CNN, rounds=3, epochs=1)
     await sites.halt(id := await submit_order(sites, order), 2)
     await start()
     sent = await restore_after_upload(sites, id, MODULE_STEP, start, monkeypatch)
     assert (await sites.ending(id))[:2] == LOST
     assert len(sent[MODULE_STEP]) == 1
-
-
-async def test_a_plain_network_sends_the_same_bytes_after_a_restore(sites, monkeypatch):  # noqa: F811
-    trainings, train = [], TrainNetwork.train
-
-    def count(step, rows, weights, number):
-        trainings.append((rows.site, number))
-        return train(step, rows, weights, number)
-
-    monkeypatch.setattr(TrainNetwork, "train", count)
-    start = await start_averaging(sites, patients)
-    id = await submit_order(sites, order_third(label="ill", hidden=[8], rounds=4))
-    sent = await restore_after_upload(sites, id, PLAIN_STEP, start, monkeypatch)
-    assert await sites.ending(id) is StudyStatus.DONE
-    first, second = sent[PLAIN_STEP]
-    assert first == second
-    assert len(trainings) > len(set(trainings)), "it has trained a round again"
 
 
 async def test_a_regression_sends_the_same_bytes_after_a_restore(sites, monkeypatch):  # noqa: F811

@@ -9,11 +9,8 @@ import trio
 
 from compute.contributor.standalone.contact import NodeContact
 from compute.contributor.studies import attending
-from compute.contributor.studies.journal import read_study_key
-from compute.sdk import study_folder
-from compute.sdk.studies import order_earlier, order_study, submit_study
+from compute.sdk.studies import order_study, submit_study
 from compute.sdk.study_folder import save_study
-from compute.studies.evidence import check_study, prove_study
 from compute.verify.study import verify_study
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Unavailable
@@ -41,10 +38,8 @@ from tests.rpc.world import ALICE
 from tests.studies.trained import patients
 
 
-async def submit(sites, version=4, **options):  # noqa: F811
+async def submit(sites, **options):  # noqa: F811
     ids, order = [], order_study("fedavg", label="ill", **options)
-    if version != order.kind.version:
-        order = order_earlier(order, replace(order.kind, version=version), "", lambda _: None)
 
     async def send():
         ids.append(await submit_study(sites.client, ALICE, order, SITES))
@@ -63,23 +58,17 @@ async def remote(tmp_path):
         yield consortium
 
 
-async def test_messages_and_a_result_above_four_mebibytes_arrive(remote, monkeypatch):
+async def test_a_result_above_four_mebibytes_arrives(remote):
     sites = remote  # noqa: F811
     for site, file in enumerate(sites.files):
         patients(60, site).to_csv(file, index=False)
         await sites.start(site, studies=replace(ALL, rules=replace(RULES, allows_averaging=True)))
-    id = await submit(sites, 3, hidden=[1200, 1200], rounds=1, epochs=1)
+    id = await submit(sites, hidden=[1200, 1200], rounds=1, epochs=1)
     assert await sites.ending(id) is StudyStatus.DONE
     folder = sites.rig.folder / "model"
-    await save_study(sites.client, id, ALICE, folder, with_steps=True)
-    largest = max(path.stat().st_size for path in (folder / "steps").iterdir())
-    assert min(largest, (folder / "result.json").stat().st_size) > MESSAGE_BYTES_MAX
-    found = verify_study(folder, key=read_study_key(sites.folders[0], id))
-    assert found.steps
-    assert not found.differences
-    monkeypatch.setattr(study_folder, "STEPS_BYTES_MAX", largest)
-    proven = check_study(await prove_study(sites.client, id), id)
-    assert await study_folder._has_large_steps(sites.client, proven)
+    await save_study(sites.client, id, ALICE, folder)
+    assert (folder / "result.json").stat().st_size > MESSAGE_BYTES_MAX
+    assert not verify_study(folder).differences
 
 
 async def test_a_step_arrives_although_the_node_never_allows_all_of_it_at_once():

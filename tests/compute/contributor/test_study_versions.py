@@ -1,12 +1,10 @@
-"""What the versions of a study disclose and read at a site, and when its owner is asked."""
+"""What a study discloses and reads at a site, and when its owner is asked."""
 
 from dataclasses import replace
 
 import pytest
 
-from compute.studies.registry import Kind
 from compute.studies.rules import DisclosureRules
-from p2p_aios.types.studies import StudyKind
 from tests.compute.contributor.clinics import ALL, NAMES, UNLIMITED, ask, open_sites, patients
 
 
@@ -34,24 +32,10 @@ def test_a_cohort_cannot_ask_about_one_person_with_a_gap(tmp_path):
     assert no.facts["rows"] == 119
 
 
-@pytest.mark.parametrize("limits", [{}, {"cohorts": ("all rows",)}, {"uses_max": 9}])
-def test_only_an_unlimited_rule_approves_an_old_version(tmp_path, monkeypatch, limits):
-    frames = [patients(seed, 40) for seed in range(3)]
-    sites = open_sites(tmp_path, frames, rule=replace(UNLIMITED, **limits))
-    assert ask(sites, "regress", formula="bmi ~ 1").result
-
-    monkeypatch.setattr(Kind, "versions", [StudyKind("regress", 1)])
-    attempt = ask(sites, "regress", formula="bmi ~ 1")
-    assert tuple(attempt.concerns) == (NAMES if limits else ())
-    assert "the old version 1" in sites[0].desk.latest(attempt.id).request.leaves
-
-
-@pytest.mark.parametrize(("version", "persons"), [(2, 63), (3, 120)])
-def test_a_site_reads_as_the_version_demands(tmp_path, monkeypatch, version, persons):
+def test_a_site_keeps_long_identifiers_apart(tmp_path):
     frames = [patients(seed, 40).assign(mrn=range(2**53, 2**53 + 40)) for seed in range(3)]
     sites = open_sites(tmp_path, frames, rule=replace(UNLIMITED, uses_max=9))
-    monkeypatch.setattr(Kind, "versions", [StudyKind("regress", version)])
-    assert ask(sites, "regress", formula="bmi ~ 1", person="mrn").result.facts["persons"] == persons
+    assert ask(sites, "regress", formula="bmi ~ 1", person="mrn").result.facts["persons"] == 120
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,9 @@
-"""Runs each version of the algorithm `flower` without a chain."""
+"""Runs the algorithm `flower` without a chain."""
 
-import base64
 import json
 from dataclasses import replace
 
 from compute.flower.array_files import ArrayFile, write_arrays
-from compute.flower.child import HostReply
-from compute.flower.hosted.records import pack_arrays, unpack_arrays
 from compute.studies.kinds.flower.algorithm import ALGORITHM
 from compute.studies.kinds.flower.plan import FlowerSettingsV3
 from compute.studies.result import decode_result, encode_result
@@ -19,19 +16,11 @@ from tests.studies.local import OPEN, HeldChunks, begin, check_tagged
 RULES = replace(OPEN, allows_averaging=True)
 
 
-def site_of(app, attachment=b""):
-    kept, output = {0: HostReply(0, b"", b"", b"")}, app.folder / "output"
-
-    def call(number, order, arrays):
-        if number not in kept:
-            given = replace(kept[number - 1], arrays=arrays)
-            kept[number] = app.call({**order, "run": 1}, given, app.folder, output)
-        return kept[number].fields, kept[number].arrays
-
+def site_of(app):
     def run_app(order, weights, own, folder):
-        return app.take_turn({**order, "run": 1}, weights, own, folder, output)
+        return app.take_turn({**order, "run": 1}, weights, own, folder, app.folder / "output")
 
-    return SiteRows(HeldChunks([]), {}, 0, 0, attachment=attachment, app=call, run_app=run_app)
+    return SiteRows(HeldChunks([]), {}, 0, 0, run_app=run_app)
 
 
 def site_with(train, reply):
@@ -40,18 +29,12 @@ def site_with(train, reply):
     def answer(order):
         return json.dumps({it[0]: reply(order["site"], *it) for it in order["phases"]})
 
-    def call(_number, order, packed):
-        trains = "train" in dict(order["phases"])
-        return answer(order), pack_arrays(
-            train(unpack_arrays(packed), order["site"]) if trains else {}
-        )
-
     def run_app(order, weights, _own, folder):
         if "train" in dict(order["phases"]):
             write_arrays(folder / TRAINED, train(ArrayFile(weights).load_all(), order["site"]))
         return answer(order)
 
-    return SiteRows(None, {}, 0, 0, app=call, run_app=run_app)
+    return SiteRows(None, {}, 0, 0, run_app=run_app)
 
 
 def plan(arrays, rounds, momentum=0.0):
@@ -63,22 +46,17 @@ def plan(arrays, rounds, momentum=0.0):
     return FlowerSettingsV3("0" * 64, rounds, "FedAvgM", optimizer, "{}", "{}", *sizes), start
 
 
-def conduct(algorithm, settings, start, sites, rules=RULES, rosters=None):
+def conduct(settings, start, sites, rules=RULES, rosters=None):
     """The final arrays, and the result as the submitter reads it."""
-    is_file = isinstance(start, StartFile)
-    sites = [replace(rows, attachment=start.attachment if is_file else start) for rows in sites]
-    course = begin(algorithm, settings, len(sites), rules)
-    steps = course.run_locally(sites, rosters, start.path if is_file else None)
-    check_tagged([question for question, _ in steps])
-    result = decode_result(encode_result(course.result))
-    if is_file:
-        return course.outcome.weights.load_all(), result
-    return unpack_arrays(base64.b64decode(result.documents["weights"])), result
+    sites = [replace(rows, attachment=start.attachment) for rows in sites]
+    course = begin(ALGORITHM, settings, len(sites), rules)
+    check_tagged([question for question, _ in course.run_locally(sites, rosters, start.path)])
+    return course.outcome.weights.load_all(), decode_result(encode_result(course.result))
 
 
-def run(folder, algorithm=ALGORITHM, rules=RULES, **options):
+def run(folder, rules=RULES, **options):
     """Of the app in a folder, at two sites: the final arrays, the metrics and the result."""
-    settings, start = algorithm.make(install(folder), sites=2, **options)
+    settings, start = ALGORITHM.make(install(folder), sites=2, **options)
     sites = [site_of(install(folder, site)) for site in range(2)]
-    weights, result = conduct(algorithm, settings, start, sites, rules)
+    weights, result = conduct(settings, start, sites, rules)
     return weights, {tuple(row[:3]): row[3] for row in result.tables["metrics"].rows}, result

@@ -19,12 +19,11 @@ from compute.contributor.approval.standing import StandingRule
 from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.studies.app import SiteApp
-from compute.contributor.studies.restoring import RestoreGuard
 from compute.contributor.studies.used_rows import UsedRows
 from compute.privacy.accounts import find_accounts, name_place, read_account
 from compute.privacy.budget import PrivacyBudget
 from compute.sdk.contributing import StudyConsent
-from compute.sdk.studies import cancel_study, order_earlier, order_study, submit_study
+from compute.sdk.studies import cancel_study, order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.verify.study import verify_study
 from p2p_aios.crypto.keys import format_address
@@ -53,16 +52,8 @@ time.sleep(600)
 """  # noqa: E501
 
 
-both_versions = pytest.mark.parametrize("version", [2, 3])
-
-
 @pytest.fixture
-def version():
-    return 3
-
-
-@pytest.fixture
-async def sites(tmp_path, version):
+async def sites(tmp_path):
     async with open_consortium(tmp_path) as sites:
         sites.app, sites.rows, sites.files = write_app(tmp_path / "app"), sites.files, [None] * 2
 
@@ -72,11 +63,7 @@ async def sites(tmp_path, version):
 
         async def order(app=sites.app, **run_config):
             made = partial(order_study, "flower", app=install(app), run_config=run_config)
-            newest = await trio.to_thread.run_sync(made)
-            if version == newest.kind.version:
-                return newest
-            earlier = newest, replace(newest.kind, version=version), "", lambda _: None
-            return await trio.to_thread.run_sync(order_earlier, *earlier)
+            return await trio.to_thread.run_sync(made)
 
         for site in range(2):
             await start(site)
@@ -102,13 +89,11 @@ def are_gone(app):
     return not any(Path("/proc", pid).exists() for pid in (app / "pids").read_text().split())
 
 
-@both_versions
-async def test_an_approved_app_keeps_its_state_over_a_restart_and_is_on_record(sites, version):
+async def test_an_approved_app_keeps_its_state_over_a_restart_and_is_on_record(sites):
     await sites.start_app(0, needs_approval=True)
     id, desk = await submit(sites, await sites.order()), RequestDesk(sites.folders[0])
     request = (await sites.rig.until(lambda: desk.latest(id))).request
     assert "runs with your rights" in request.leaves
-    assert sites.read(AGREEMENTS, id).spec.kind.version == version
     assert install(sites.app).hash in request.question
     assert not StandingRule(columns=("x",)).covers(request)
     (shown,) = await sites.aios("worker", "requests", id.hex())
@@ -135,11 +120,8 @@ async def test_an_approved_app_keeps_its_state_over_a_restart_and_is_on_record(s
     assert read_account(find_accounts(folder), name_place(sites.rows[0])).cost == UNBOUNDED
 
 
-@both_versions
 async def test_a_restored_site_sends_no_second_update(sites, monkeypatch):
-    with monkeypatch.context() as patch:  # As release 0.13.0, which the upgrade must not end.
-        patch.setattr(RestoreGuard, "_is_needed", False)
-        await sites.halt(id := await submit(sites, await sites.order()), 3)
+    await sites.halt(id := await submit(sites, await sites.order()), 3)
     await sites.start_app(0)
     sent = await restore_after_upload(sites, id, 5, partial(sites.start_app, 0), monkeypatch)
     assert (await sites.ending(id))[:2] == (StopCause.FAILED, "study_state_lost")
@@ -186,7 +168,6 @@ async def test_data_with_a_budget_declines_an_app(sites):
     assert ending[:2] == (StopCause.DECLINED, "privacy_budget_spent")
 
 
-@both_versions
 async def test_an_error_reaches_the_log_whole_and_the_submitter_by_its_kind(sites, caplog):
     order = await sites.order(fault="open(f'/patient-{6 * 7}')")
     _, code, message = await sites.ending(await submit(sites, order))

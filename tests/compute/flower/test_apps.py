@@ -8,7 +8,6 @@ import pytest
 import safetensors.numpy
 
 from compute.flower.array_files import ArrayFile, write_arrays
-from compute.studies.kinds.flower import algorithm_v1, algorithm_v2
 from compute.studies.kinds.flower.algorithm import ALGORITHM
 from compute.studies.kinds.flower.plan import evaluate_result
 from p2p_aios.errors import Invalid
@@ -20,20 +19,14 @@ from tests.compute.flower.apps import (
     needs_flower,
     write_app,
 )
-from tests.compute.flower.studies import RULES, conduct, run, site_of
-from tests.studies.local import begin
+from tests.compute.flower.studies import conduct, run, site_of
 
 pytestmark = needs_flower
-V1, V2 = algorithm_v1.ALGORITHM, algorithm_v2.ALGORITHM
-both_versions = pytest.mark.parametrize("algorithm", [V2, ALGORITHM], ids=["v2", "v3"])
 
 
-@pytest.mark.parametrize("algorithm", [V1, V2, ALGORITHM], ids=["v1", "v2", "v3"])
-def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path, algorithm):
+def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path):
     code = MESSAGES.replace("FedAvg(", "FedAvgM(server_momentum=0.5, ")
-    weights, metrics, result = run(
-        write_app(tmp_path, code), algorithm=algorithm, run_config={"step.size": 3}
-    )
+    weights, metrics, result = run(write_app(tmp_path, code), run_config={"step.size": 3})
     # Each round's mean change is 3 × (10 × 1 + 20 × 2) / 30 = 5. The second gets half of the first.
     assert (weights["weight"].dtype, weights["weight"].tolist()) == ("f4", [[1012.5, 12.5]])
     assert (weights["batches"].dtype, weights["batches"].shape, weights["batches"]) == ("i8", (), 9)
@@ -42,28 +35,16 @@ def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path, alg
     assert result.facts["rows"] == 30
     ignored, *others = result.warnings
     assert "fraction_evaluate has no effect" in ignored
-    assert ["'batches' got the plain mean" in it for it in others] == [True] * (
-        algorithm is ALGORITHM
-    )
+    assert ["'batches' got the plain mean" in it for it in others] == [True]
 
 
-@both_versions
-def test_a_numpy_client_gets_the_config_of_each_round_and_its_arrays_in_order(tmp_path, algorithm):
-    weights, metrics, _ = run(write_app(tmp_path, NUMPY), algorithm)
+def test_a_numpy_client_gets_the_config_of_each_round_and_its_arrays_in_order(tmp_path):
+    weights, metrics, _ = run(write_app(tmp_path, NUMPY))
     assert {name: it[0] for name, it in weights.items()} == {str(n): n + 2 for n in range(11)}
     assert {key[1:]: it for key, it in metrics.items()} == {
         ("train", "mu"): 0.25,
         ("train", "diverged"): None,
     }
-
-
-def test_too_few_examples_end_version_2_before_weights_leave(tmp_path):
-    app = install(write_app(tmp_path))
-    settings, attachment = V2.make(app)
-    course, asked = begin(V2, settings, 2, replace(RULES, cohort_min=21)), []
-    with pytest.raises(Invalid, match="cohort_too_small"):
-        asked.extend(course.run_locally([site_of(app, attachment)] * 2))
-    assert [type(question).__name__ for question, _ in asked] == ["SpellStart"]
 
 
 @pytest.mark.parametrize(
@@ -92,26 +73,9 @@ def test_too_few_examples_end_version_2_before_weights_leave(tmp_path):
         ),
     ],
 )
-@both_versions
-def test_what_needs_a_server_is_refused_by_name(tmp_path, algorithm, code, named):
+def test_what_needs_a_server_is_refused_by_name(tmp_path, code, named):
     with pytest.raises(Invalid, match=f"flower_unsupported: .*{named}"):
-        algorithm.make(install(write_app(tmp_path, MESSAGES + code)))
-
-
-@pytest.mark.parametrize(
-    ("code", "options", "named"),
-    [
-        ("class Mine(strategy.FedAvg): pass\nchoose = lambda _: Mine()", {}, "own strategy Mine"),
-        ("choose = lambda _: strategy.FedAdam()", {}, "the strategy FedAdam"),
-        ("choose = lambda _: strategy.FedAvgM(server_learning_rate=2)", {}, "other than 1"),
-        ("", {"rounds": 121}, "1 to 120 rounds"),
-        ("", {"start_from": "earlier"}, "--start-from"),
-        ("Array = lambda _, usual=Array: usual(np.zeros(6_000_001))", {}, "12,000,002 in 91"),
-    ],
-)
-def test_version_2_refuses_what_only_version_3_can_do(tmp_path, code, options, named):
-    with pytest.raises(Invalid, match=f"flower_unsupported: before version 3, .*{named}"):
-        V2.make(install(write_app(tmp_path, MESSAGES + code)), **options)
+        ALGORITHM.make(install(write_app(tmp_path, MESSAGES + code)))
 
 
 @pytest.mark.parametrize(
@@ -122,7 +86,7 @@ def test_version_2_refuses_what_only_version_3_can_do(tmp_path, code, options, n
         ("choose = lambda _: strategy.FedYogi(beta_2=1)", {}, "beta_2 of FedYogi .* below 1"),
     ],
 )
-def test_version_3_refuses_what_is_out_of_range(tmp_path, code, options, named):
+def test_what_is_out_of_range_is_refused(tmp_path, code, options, named):
     with pytest.raises(Invalid, match=f"flower_unsupported: .*{named}"):
         ALGORITHM.make(install(write_app(tmp_path, MESSAGES + code)), **options)
 
@@ -136,15 +100,12 @@ def test_configs_of_many_rounds_fit_unless_they_always_change(tmp_path):
         ALGORITHM.make(install(tmp_path), rounds=2000)
 
 
-@both_versions
-def test_a_second_phase_is_named_and_no_later_code_runs(tmp_path, algorithm):
+def test_a_second_phase_is_named_and_no_later_code_runs(tmp_path):
     later = "    Path('saved').touch()\n    choose(grid).start(grid, start, 3)\n"
-    *_, result = run(write_app(tmp_path, MESSAGES + later), algorithm, rounds=1)
+    *_, result = run(write_app(tmp_path, MESSAGES + later), rounds=1)
     assert "only the first phase" in result.warnings[0]
     assert f"app.py, line {len(MESSAGES.splitlines())}," in result.warnings[0]
     assert not (tmp_path / "saved").exists()
-    with pytest.raises(Invalid, match=r"flower_unsupported: .*second phase"):
-        V1.make(install(tmp_path))
 
 
 def test_a_study_goes_on_from_earlier_weights(tmp_path):
@@ -184,14 +145,14 @@ def test_evaluate_fn_runs_on_the_final_weights(tmp_path, evaluating):
     assert (metrics["round"], metrics["first"]) == (7, 4)
 
 
-@pytest.fixture(scope="module", params=[V2, ALGORITHM], ids=["v2", "v3"])
-def train_once(request, tmp_path_factory):
+@pytest.fixture(scope="module")
+def train_once(tmp_path_factory):
     app = install(write_app(tmp_path_factory.mktemp("app")))
-    settings, start = request.param.make(app, rounds=1)
+    settings, start = ALGORITHM.make(app, rounds=1)
 
     def train(fault):
         faulty = replace(settings, run_config=json.dumps({"fault": fault}))
-        return conduct(request.param, faulty, start, [site_of(app), site_of(app)])
+        return conduct(faulty, start, [site_of(app), site_of(app)])
 
     return train
 

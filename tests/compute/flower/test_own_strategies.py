@@ -113,7 +113,7 @@ def test_the_joint_step_is_that_of_flower(tmp_path, api, name, options):
     subprocess.run([PYTHON, "-I", "sums/app.py"], cwd=tmp_path, check=True)
     exec(TRAINING, training := {})
     sites = [site_with(training["train"], lambda site, *_: (10 * (site + 1), {}))] * 3
-    ours, _ = conduct(ALGORITHM, *ALGORITHM.make(install(tmp_path)), sites)
+    ours, _ = conduct(*ALGORITHM.make(install(tmp_path)), sites)
     with np.load(tmp_path / "theirs.npz") as theirs:
         np.testing.assert_allclose(ours["0"], theirs["arr_0"], rtol=0, atol=1e-12)
         # In float32, Adam's first step magnifies the rounding of a change that is next to 0.

@@ -27,9 +27,7 @@ def usual(site, _phase, number):
 def run(reply=usual, rounds=3, rosters=None, **rules):
     settings, start = plan(START, rounds)
     site = site_with(lambda old, _: {name: it + 1 for name, it in old.items()}, reply)
-    arrays, result = conduct(
-        ALGORITHM, settings, start, [site] * 3, replace(RULES, **rules), rosters
-    )
+    arrays, result = conduct(settings, start, [site] * 3, replace(RULES, **rules), rosters)
     return arrays, result, present(settings, result)
 
 

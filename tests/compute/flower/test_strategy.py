@@ -1,16 +1,11 @@
 """The means of a study, against Flower's own aggregation. A function takes the place of the app."""
 
 import subprocess
-from functools import partial
 
 import numpy as np
 import pytest
 
 from compute.flower.hosted.records import pack_arrays
-from compute.studies.kinds.flower import algorithm_v2, strategy
-from compute.studies.kinds.flower.algorithm import ALGORITHM
-from compute.studies.kinds.flower.settings import FlowerRequest
-from compute.studies.ring import layout_bytes
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import PYTHON as OWN_PYTHON
 from tests.compute.flower.apps import PYTHON, needs_flower
@@ -48,31 +43,21 @@ for number in (1, 2, 3):
 """
 
 
-def average_in(version, start, train, rounds=1, shares=(10, 20, 30), momentum_ppm=0):
+def average(start, train, rounds=1, shares=(10, 20, 30), momentum_ppm=0):
     """The final arrays, and the warnings."""
     sites = [site_with(train, lambda site, *_: (shares[site], {}))] * len(shares)
-    if version == 2:
-        packed = pack_arrays(start)
-        settings = FlowerRequest("0" * 64, rounds, "FedAvg", momentum_ppm, "{}", "{}", len(packed))
-        arrays, result = conduct(algorithm_v2.ALGORITHM, settings, packed, sites)
-    else:
-        arrays, result = conduct(ALGORITHM, *plan(start, rounds, momentum_ppm / 1e6), sites)
+    arrays, result = conduct(*plan(start, rounds, momentum_ppm / 1e6), sites)
     return arrays, [text for text in result.warnings if "got the plain mean" not in text]
 
 
-@pytest.fixture(params=[2, 3], ids=["v2", "v3"])
-def average(request):
-    return partial(average_in, request.param)
-
-
-def test_a_warning_does_not_depend_on_the_unicode_tables(average):
+def test_a_warning_does_not_depend_on_the_unicode_tables():
     name = "\U0001fae8\U0002ebf0\u0378"  # Printable since Python 3.12, since 3.13, and in none.
     _, (warning,) = average({"w": np.ones(2), name: np.ones(2)}, lambda old, _: {"w": old["w"]})
     assert f"did not return '{name}'" in warning
 
 
 @needs_flower
-def test_names_types_and_values_are_those_of_flower(average, tmp_path):
+def test_names_types_and_values_are_those_of_flower(tmp_path):
     subprocess.run([PYTHON, "-I", "-c", CASES + IN_FLOWER], cwd=tmp_path, check=True)
     exec(CASES, cases := {})
     for rounds in (1, 3):
@@ -86,7 +71,7 @@ def test_names_types_and_values_are_those_of_flower(average, tmp_path):
 
 @pytest.mark.parametrize("shares", [(5, 5), (3, 2**48, 0), (1e-4, 0.3, 11), range(1, 65)], ids=len)
 @pytest.mark.parametrize("scale", [1e-20, 1e-2, 1e6])
-def test_ordinary_weights_keep_their_digits_and_draw_no_warning(average, shares, scale):
+def test_ordinary_weights_keep_their_digits_and_draw_no_warning(shares, scale):
     start, *changes = np.random.default_rng(0).normal(size=(len(shares) + 1, 5000)) * scale
     arrays, warnings = average(
         {"w": start}, lambda old, site: {"w": old["w"] + changes[site]}, shares=shares
@@ -96,48 +81,23 @@ def test_ordinary_weights_keep_their_digits_and_draw_no_warning(average, shares,
     assert not warnings
 
 
-@pytest.mark.parametrize("sites", [2, 64])
-@pytest.mark.parametrize("scale", [1e-20, 1e-2])
-def test_a_weight_takes_four_bytes_in_version_2(monkeypatch, sites, scale):
-    sizes, usual = [], strategy.AddArrays.measure
-
-    def measure(question, rows):
-        sizes.append(layout_bytes(question.layout))
-        return usual(question, rows)
-
-    monkeypatch.setattr(strategy.AddArrays, "measure", measure)
-    start, change = np.random.default_rng(0).normal(size=(2, 5000)) * scale
-    average_in(2, {"w": start}, lambda old, _: {"w": old["w"] + change}, shares=[5] * sites)
-    assert max(sizes) < 4.01 * 5000
-
-
-def test_constants_keep_their_bits_also_with_momentum(average):
+def test_constants_keep_their_bits_also_with_momentum():
     start = {"seed": np.array([2**63 - 1]), "flags": np.array([True, False]), "none": np.zeros(0)}
     start |= {"frozen": np.geomspace(1e-300, 1e30, LARGE), "mask": np.array(-np.inf, "f2")}
     arrays, warnings = average(start, lambda old, _: old, 3, momentum_ppm=900_000)
     assert (pack_arrays(arrays), warnings) == (pack_arrays(start), [])
 
 
-def test_an_integer_that_outgrows_its_type_does_not_wrap(average):
+def test_an_integer_that_outgrows_its_type_does_not_wrap():
     arrays, *_ = average({"n": np.zeros(1, "u1")}, lambda *_: {"n": np.array([300])})
     assert arrays["n"].tolist() == [300]
 
 
 @pytest.mark.parametrize("new", [np.array([1e-80]), np.append(np.ones(LARGE), 1e-12)], ids=len)
-def test_what_is_rounded_to_zero_is_named(average, new):
+def test_what_is_rounded_to_zero_is_named(new):
     arrays, (warning,) = average({"w": 0 * new}, lambda *_: {"w": new})
     assert arrays["w"][-1] == 0
     assert "'w' are so small that they were rounded to zero" in warning
-
-
-def test_wider_types_give_way_to_the_size_of_a_result_in_version_2(monkeypatch):
-    average = partial(average_in, 2)
-    monkeypatch.setattr(strategy, "ARRAYS_BYTES_MAX", 40)
-    arrays, (warning,) = average({"w": np.zeros(10, "f4")}, lambda *_: {"w": np.ones(10)})
-    assert arrays["w"].dtype == "f4"
-    assert "'w' became float32" in warning
-    with pytest.raises(Invalid, match="trained arrays need more"):
-        average({"w": np.zeros(11, "i1")}, lambda *_: {"w": np.ones(11)})
 
 
 @pytest.mark.parametrize(
@@ -152,7 +112,7 @@ def test_wider_types_give_way_to_the_size_of_a_result_in_version_2(monkeypatch):
         ({"w": [1], "best": [1]}, "'best' must all stay"),
     ],
 )
-def test_a_reply_that_has_no_mean_is_refused_with_its_array(average, reply, words):
+def test_a_reply_that_has_no_mean_is_refused_with_its_array(reply, words):
     start = {"w": np.zeros(1), "best": np.array([np.inf])}
     new = {name: np.array(values) for name, values in reply.items()}
     with pytest.raises(Invalid, match=words):

@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-from unittest.mock import AsyncMock
 
 import numpy as np
 import pytest
@@ -15,15 +14,11 @@ from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
 from compute.export.scoring import score_table
 from compute.fitting.api import FitOptions
-from compute.planning.taskfile import TaskDraft
 from compute.planning.training_job import plan_training
 from compute.pretrained.config import read_config, write_config
 from compute.pretrained.files import open_pretrained
-from compute.sdk import adopted
-from compute.studies.registry import find_algorithm
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import StudyKind
 from p2p_aios.types.workload import evaluation_work
 from tests.compute.fitting.neural_cases import last_state
 from tests.compute.pretrained.tiny import (
@@ -139,29 +134,6 @@ def test_version_1_refuses_the_model_and_its_recipe(base, monkeypatch):
     table = table_for(base, 30)
     with pytest.raises(Invalid, match=told):
         score_table(model_of(plan(base.folder, table)), table)
-
-
-@pytest.mark.parametrize("base", ["mpnet"], indirect=True)
-@pytest.mark.parametrize(("kind", "more"), [("train-head", {}), ("fedavg", {"model": "lora"})])
-def test_a_study_for_older_sites_is_refused_before_it_is_ordered(base, kind, more):
-    options = {"base": str(base.folder), "text": "text", "label": "intent", **more}
-    find_algorithm(StudyKind(kind, 2)).make(**options)
-    with pytest.raises(Invalid, match="needs version 2 of the exact pass"):
-        find_algorithm(StudyKind(kind, 1)).make(**options)
-
-
-@pytest.mark.parametrize("base", ["qwen3"], indirect=True)
-async def test_a_task_never_falls_back_to_version_1(base, monkeypatch):
-    planned, warnings, follows = plan(base.folder, chats()), [], AsyncMock(return_value=True)
-    draft = TaskDraft(planned.task, planned.uploads)
-    monkeypatch.setattr("p2p_aios.sdk.chapters.follows_chapter", follows)
-    monkeypatch.setattr(adopted, "follows_chapter", follows)
-    monkeypatch.setattr(adopted, "_has_old_contributor", AsyncMock(return_value=True))
-    assert await adopted.adapt_arithmetic(None, draft, warnings.append) == draft
-    assert "cannot train this model" in warnings[0]
-    follows.return_value = False
-    with pytest.raises(Invalid, match="fine-tunes this base needs version 4 of learning"):
-        await adopted.adapt_arithmetic(None, draft, warnings.append)
 
 
 @pytest.mark.parametrize("base", ["qwen2"], indirect=True)

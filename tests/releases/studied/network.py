@@ -23,18 +23,24 @@ import shlex
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, chdir, contextmanager
+from contextlib import ExitStack, chdir, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
 
 import pytest
+import trio
 
+from compute.sdk.sites import check_upgraded
+from compute.sdk.studies import find_sites
+from compute.studies.registry import KINDS
+from p2p_aios.errors import Invalid
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.invitation import encode_invitation, read_invitation
+from p2p_aios.sdk.profiles import open_profile
 from p2p_aios.system.children import python_command
 from testnet.folder.ports import choose_ports
 from tests.live.aios_here import AiosHere
-from tests.releases.old_program import Program
 from tests.releases.packing import extract
 from tests.releases.trained.stored import DATA, ELSEWHERE, replace_path
 
@@ -91,12 +97,6 @@ def working_in(folder: Path) -> Iterator[pytest.MonkeyPatch]:
         yield patch
 
 
-def starting(program: Program) -> AbstractContextManager:
-    """Meanwhile, new processes run this program, with the clock of the unpacked network."""
-    folders = os.path.abspath("clock"), program.variables["PYTHONPATH"]
-    return mock.patch.dict(os.environ, PYTHONPATH=os.pathsep.join(folders))
-
-
 def replace_paths(old: Path, new: Path) -> None:
     for pattern in ("*/config.toml", "*/privacy/accounts.json", "*.job.json"):
         for file in Path().glob(pattern):
@@ -142,6 +142,39 @@ def running_sites(*sites: str) -> Iterator[None]:
                 options += " --allow-batch tables --capacity 2"
             stack.enter_context(running(site, f"worker join {options}"))
         yield
+
+
+def adopt_newest() -> None:
+    """Upgrade the chain's rules, and wait until a new study can be submitted to the sites."""
+
+    async def is_ready(sites: tuple[str, ...]) -> bool:
+        client, _ = open_profile()
+        async with client:
+            try:
+                await require_newest(client, "a study", "studies")
+                named = await find_sites(client, sites) if sites else ()
+                for kind in KINDS:
+                    await check_upgraded(client, named, kind.versions[-1])
+            except Invalid:
+                return False
+        return True
+
+    with mock.patch.dict(os.environ, _home_of(RESEARCHER)):
+        if not trio.run(is_ready, ()):
+            aios(FOUNDER, f"chapter upgrade --epoch {aios(FOUNDER, 'node status')['epoch'] + 4}")
+        wait_for(lambda: trio.run(is_ready, SITES))
+
+
+def check_declined(study: str) -> None:
+    """The study has a superseded version, so an upgraded site must end it, and say why."""
+    wait_for(lambda: has_ended(study))
+    record = aios(RESEARCHER, f"study show {study}")["record"]
+    assert (record["status"], record["stop"]["cause"]) == ("stopped", "declined")
+    assert int(record["locked"]) == 0
+    status, _, notes = AiosHere(_home_of(RESEARCHER)).run("study", "follow", study, "-o", "none")
+    assert status == 1
+    assert "has stopped the study: it serves only version" in " ".join(notes.split())
+    assert not Path("none").exists()
 
 
 def has_batches() -> bool:

@@ -8,12 +8,13 @@ import pytest
 from compute.export.tabular import as_tabular
 from compute.features.api import name_columns, transform
 from compute.sdk.adapting import adapt_model
-from compute.studies.kinds.train import algorithm, algorithm_v1
+from compute.studies.kinds.train import algorithm
 from compute.studies.kinds.train.report import present
 from compute.studies.reports.table_model import NO_IMPORTANCES
 from compute.studies.training.outcome import unpack_outcome
 from compute.verify.folder import verify_folder
 from tests.studies.local import run
+from tests.studies.superseded import superseded
 from tests.studies.trained import save_training
 
 CHANCE = np.random.RandomState(0)
@@ -65,7 +66,8 @@ def test_the_folders_of_a_joint_and_an_adapted_model_show_them(tmp_path):
 
 
 def test_a_result_that_has_not_measured_them_shows_none():
-    settings = algorithm_v1.ALGORITHM.make("ill", model="linear", rounds=1, time="age")
-    blocks = present(settings, run(algorithm_v1.ALGORITHM, settings, thirds(RISK))).blocks
+    first = superseded("train", 1)
+    settings = first.make("ill", model="linear", rounds=1, time="age")
+    blocks = present(settings, run(first, settings, thirds(RISK))).blocks
     assert NO_IMPORTANCES in blocks
     assert {row[1] for row in blocks[-1].rows} == {"—"}

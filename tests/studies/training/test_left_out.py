@@ -9,7 +9,6 @@ from sklearn.linear_model import LogisticRegression, Ridge
 from sklearn.model_selection import LeaveOneGroupOut, cross_val_score
 
 from compute.contributor.studies.asking import _say_what_sites_see
-from compute.studies.kinds.train import algorithm_v1
 from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.kinds.train.report import present
 from compute.studies.settings import write_settings
@@ -98,8 +97,5 @@ def test_every_site_must_agree_and_is_told(lacking):
 
 
 def test_what_cannot_work_is_refused_before_the_study():
-    assert "site_out" not in write_settings(algorithm_v1.ALGORITHM.make("y"))
-    with pytest.raises(Invalid, match="needs a release after"):
-        algorithm_v1.ALGORITHM.make("y", leave_site_out=True)
     with pytest.raises(Invalid, match="--rounds takes at most 80"):
         ALGORITHM.make("y", leave_site_out=True, rounds=81)

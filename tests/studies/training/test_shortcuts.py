@@ -114,4 +114,3 @@ def test_the_report_of_such_a_model_promises_nothing(name, model):
         assert ("expect a little less" in report) == (not warning)
         assert ("far too good" in report) == bool(warning)
     assert shortcuts.DISCLOSED in algorithm.discloses(settings, rules)
-    assert shortcuts.DISCLOSED not in kind.load("algorithm_v1").ALGORITHM.discloses(settings, rules)

@@ -9,13 +9,13 @@ import pandas as pd
 import pytest
 
 from compute.studies.kinds.train.algorithm import ALGORITHM
-from compute.studies.kinds.train.algorithm_v1 import ALGORITHM as FIRST
 from compute.studies.result import encode_result
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
 from testnet.lab.bench.trees.models import DividedTable
 from testnet.lab.bench.trees.parts import TreesBench
 from tests.studies.local import VECTORS, run, trace
+from tests.studies.superseded import superseded
 
 TREES = DisclosureRules(allows_trees=True)
 N = np.arange(900)
@@ -37,7 +37,8 @@ def train(rows, rules=TREES, **options):
 
 def test_every_division_and_every_machine_gets_the_same_trees():
     settings, golden = ALGORITHM.make("y", rounds=8), VECTORS / "train.json"
-    course, _ = trace(FIRST, FIRST.make("y", rounds=8), thirds(BENT), rules=TREES)
+    first = superseded("train", 1)
+    course, _ = trace(first, first.make("y", rounds=8), thirds(BENT), rules=TREES)
     assert course.result.facts["model"] == "trees"
     by_label = [rows.iloc[::-1, ::-1] for _, rows in BENT.groupby(["y", BENT.a > 70])]
     other = run(ALGORITHM, settings, by_label, rules=TREES, salt=bytes(range(32)))

@@ -1,18 +1,24 @@
 """A neural network by federated averaging: an MLP, a PyTorch module, or LoRA on an encoder."""
 
 import os
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, cast
 
 from compute.exact.quantize import Int32s, quantize
-from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, together
-from compute.studies.kinds.fedavg import algorithm_v3
+from compute.studies.algorithm import (
+    LARGE_VECTOR_BYTES_MAX,
+    Algorithm,
+    Asking,
+    StudyFacts,
+    ask,
+    together,
+)
 from compute.studies.kinds.fedavg.network import JointNetwork
 from compute.studies.kinds.fedavg.options import NetworkOptions
 from compute.studies.kinds.fedavg.planned import PARAMETERS_MAX, PlannedNetworkV4
 from compute.studies.kinds.fedavg.rounds import NetworkTraining, WeightArrays
-from compute.studies.kinds.fedavg.settings import SCAFFOLD, NetworkSettingsV4, make_settings_v4
+from compute.studies.kinds.fedavg.settings import SCAFFOLD, NetworkSettingsV4, make_settings, needs
 from compute.studies.kinds.fedavg.stages import prepare_network, score_network
 from compute.studies.kinds.fedavg.start import attach_start, find_start
 from compute.studies.result import Figure, StudyResult
@@ -21,6 +27,8 @@ from compute.studies.rounds.optimizers import JointMomentum
 from compute.studies.rounds.training import RoundPlan, run_rounds
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
+from compute.studies.training import shortcuts
+from compute.studies.training.settings import choose_checks
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import is_exact
 from p2p_aios.types.studies import StudyKind
@@ -78,7 +86,7 @@ class TryModule:
 
 
 def _settle(options: NetworkOptions) -> NetworkSettingsV4 | tuple[NetworkSettingsV4, bytes]:
-    settings = make_settings_v4(options)
+    settings = make_settings(options)
     if options.start_from is None:
         return settings
     if not isinstance(options.start_from, str | os.PathLike):
@@ -87,7 +95,7 @@ def _settle(options: NetworkOptions) -> NetworkSettingsV4 | tuple[NetworkSetting
 
 
 def _discloses(settings: NetworkSettingsV4, rules: DisclosureRules) -> str:
-    said = algorithm_v3.ALGORITHM.discloses(settings, rules)
+    said = f"{_say_what_fit_discloses(settings, rules)} {shortcuts.DISCLOSED}"
     if not rules.allows_averaging:
         return said
     said += (
@@ -99,18 +107,37 @@ def _discloses(settings: NetworkSettingsV4, rules: DisclosureRules) -> str:
     return said
 
 
+def _say_what_fit_discloses(settings: NetworkSettingsV4, rules: DisclosureRules) -> str:
+    if not rules.allows_averaging:
+        return "No network is trained: that needs --allow-averaging."
+    said = ""
+    if code := " and ".join(settings.modules):
+        said += f"Your copy of {code} runs on the rows, with your rights. "
+    if rules.allows_wide_models:
+        said += "The model may name more categories than --max-levels. "
+    return said + (
+        "The other sites see the average of all sites' updates in each round. It can show single "
+        "rows, labels included, and so can the model, which has no ε."
+    )
+
+
 def _plan_rounds(settings: NetworkSettingsV4) -> RoundPlan:
     """Only the sites know the inputs, and with them the size of the model."""
     return RoundPlan(settings.rounds or PLANNED_ROUNDS_MAX, PARAMETERS_MAX)
 
 
-ALGORITHM: Final = replace(
-    cast(Algorithm[NetworkSettingsV4], algorithm_v3.ALGORITHM),
-    kind=StudyKind("fedavg", 4),
-    settings=NetworkSettingsV4,
-    settle=_settle,
-    conduct=conduct,
+ALGORITHM: Final = Algorithm(
+    StudyKind("fedavg", 4),
+    NetworkSettingsV4,
+    _settle,
+    needs,
+    conduct,
     steps_max=STEPS_MAX,
     discloses=_discloses,
+    vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
+    options=NetworkOptions,
+    checks=lambda settings: choose_checks(settings.table, has_inputs=not settings.base),
+    title="a neural network, trained by federated averaging",
+    has_model=True,
     plan_rounds=_plan_rounds,
 )

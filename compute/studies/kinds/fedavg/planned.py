@@ -7,14 +7,13 @@ itself, all compare hashes, and the first one spells the plan in a sum.
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from traceback import format_exception
 from typing import Annotated, Final
 
 from compute.features.api import check_features_fit
 from compute.features.document import FeaturesDocument, outputs_of
 from compute.models import permission
-from compute.models.recipe import downgrade_model
 from compute.models.registry import load_part
 from compute.pretrained.api import find_base
 from compute.studies.algorithm import Asking, StudyFacts, in_slot
@@ -71,7 +70,7 @@ def agree_on_network(
 ) -> Asking[PlannedNetwork]:
     """In two steps. Raises Invalid: `networks_differ`, `model_too_large`, `features_misfit`."""
     sites = len(study.sites)
-    marking = MarkNetwork(settings, features, max(1, rows // sites), sites, study.version)
+    marking = MarkNetwork(settings, features, max(1, rows // sites), sites)
     marks = yield marking
     digest, size = marks[:2]
     if marks != [digest, size] * sites or not 0 < size <= _PLAN_BYTES_MAX:
@@ -103,8 +102,6 @@ class MarkNetwork:
     features: FeaturesDocument = field(compare=False)
     rows: int
     sites: int
-    version: int = field(compare=False)
-    """Of the algorithm. The first has sites with only version 1 of the exact pass."""
 
     @property
     def layout(self) -> SumLayout:
@@ -117,9 +114,6 @@ class MarkNetwork:
         if MarkNetwork not in rows.memo:
             with as_allowed(rows, self.settings, self.features):
                 network = _plan(self.settings, self.features, self.rows)
-            if self.version == 1 and self.settings.base:
-                spec, recipe = downgrade_model(network.spec, network.recipes[0])
-                network = replace(network, spec=spec, recipes=(recipe,))
             rows.memo[MarkNetwork] = schema.encode(network)
         return bytes(rows.memo[MarkNetwork])
 
@@ -178,11 +172,9 @@ def as_allowed(
             raise Invalid(fault.code, why) from None
 
 
-def _plan(settings: NetworkSettings, features: FeaturesDocument, rows: int) -> PlannedNetwork:
-    if not isinstance(settings, NetworkSettingsV4):
-        plan = load_part(f"{PLANNING}:plan_network")
-        return PlannedNetwork(*plan(features, rows, settings.wishes))
-    plan = load_part(f"{PLANNING}:{'plan_scaffold' if settings.is_corrected else 'plan_network'}")
+def _plan(settings: NetworkSettings, features: FeaturesDocument, rows: int) -> PlannedNetworkV4:
+    is_corrected = isinstance(settings, NetworkSettingsV4) and settings.is_corrected
+    plan = load_part(f"{PLANNING}:{'plan_scaffold' if is_corrected else 'plan_network'}")
     return PlannedNetworkV4(*plan(features, rows, settings.wishes))
 
 

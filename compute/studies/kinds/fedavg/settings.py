@@ -131,31 +131,8 @@ _SHARED: Final = ({f.name for f in fields(TrainSettings)} - {"model"}) & {
 }
 
 
-def make_settings(options: NetworkOptions) -> NetworkSettings:
-    """Raises Invalid: `wish_malformed`, and as `needs` and `open_base`."""
-    given = {name: value for name, value in vars(options).items() if value is not None}
-    base = None if options.base is None else os.fspath(options.base)
-    _check_choice(options.model, options.module, base, options.label, options.text)
-    if options.rounds not in (None, *range(1, ROUNDS_MAX + 1)):
-        raise Invalid("wish_malformed", f"--rounds takes 1 to {ROUNDS_MAX}")
-    wishes = {
-        name: given.get(name) for name in (*_PLAIN, *_DECIMALS, "hidden", "text", "max_tokens")
-    }
-    load_part(f"{PLANNING}:check_wishes")(**wishes, base=base)
-    table = tables.make_settings(replace(as_table_training(options), label=str(options.label)))
-    stored = {name: getattr(table, name) for name in _SHARED}
-    stored |= {name: given[name] for name in _PLAIN if name in given}
-    stored |= {name: str(given[name]) for name in (*_DECIMALS, "server_momentum") if name in given}
-    model = "module" if options.module else options.model or "mlp"
-    settings = NetworkSettings(model=model, hidden=tuple(options.hidden or ()), **stored)
-    if base and options.text:
-        settings = _with_base(replace(settings, text=tidy(options.text)), base, options.max_tokens)
-    needs(settings)
-    return settings
-
-
-def make_settings_v4(options: NetworkOptions) -> NetworkSettingsV4:
-    """Without the first weights. Raises as `make_settings`."""
+def make_settings(options: NetworkOptions) -> NetworkSettingsV4:
+    """Without the first weights. Raises Invalid: `wish_malformed`; as `needs` and `open_base`."""
     rounds, optimizer = options.rounds, options.optimizer
     is_round_count = type(rounds) is int and 1 <= rounds <= training.ROUNDS_MAX
     _refuse(
@@ -165,11 +142,24 @@ def make_settings_v4(options: NetworkOptions) -> NetworkSettingsV4:
             "--optimizer takes sgd, adam or scaffold",
         ),
     )
-    local = "sgd" if optimizer == SCAFFOLD else optimizer
-    earlier = make_settings(replace(options, rounds=None, optimizer=local))
-    shared = {field.name: getattr(earlier, field.name) for field in fields(earlier)}
-    shared.update(rounds=rounds, optimizer=optimizer)
-    settings = NetworkSettingsV4(**shared)
+    # The checks of a learning task know neither so many rounds nor SCAFFOLD.
+    options = replace(options, rounds=None, optimizer="sgd" if optimizer == SCAFFOLD else optimizer)
+    given = {name: value for name, value in vars(options).items() if value is not None}
+    base = None if options.base is None else os.fspath(options.base)
+    _check_choice(options.model, options.module, base, options.label, options.text)
+    wishes = {
+        name: given.get(name) for name in (*_PLAIN, *_DECIMALS, "hidden", "text", "max_tokens")
+    }
+    load_part(f"{PLANNING}:check_wishes")(**wishes, base=base)
+    table = tables.make_settings(replace(as_table_training(options), label=str(options.label)))
+    stored = {name: getattr(table, name) for name in _SHARED}
+    stored |= {name: given[name] for name in _PLAIN if name in given}
+    stored |= {name: str(given[name]) for name in (*_DECIMALS, "server_momentum") if name in given}
+    model = "module" if options.module else options.model or "mlp"
+    stored |= {"rounds": rounds, "optimizer": optimizer}
+    settings = NetworkSettingsV4(model=model, hidden=tuple(options.hidden or ()), **stored)
+    if base and options.text:
+        settings = _with_base(replace(settings, text=tidy(options.text)), base, options.max_tokens)
     needs(settings)
     return settings
 
@@ -217,7 +207,7 @@ def _check_choice(
     )
 
 
-def _with_base(settings: NetworkSettings, name: str, max_tokens: int | None) -> NetworkSettings:
+def _with_base(settings: NetworkSettingsV4, name: str, max_tokens: int | None) -> NetworkSettingsV4:
     from compute.pretrained.api import Pretrained, check_trainable, open_base
 
     def check(base: Pretrained) -> None:

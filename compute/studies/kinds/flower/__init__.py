@@ -2,5 +2,5 @@
 
 Read in this order: `options`; `plan` with `start_from` (notes what the ServerApp would send);
 `training` with `phases` (hands that to each site's ClientApp); `algorithm`; `report`.
-`algorithm_v1` and `algorithm_v2` use `settings` and `calls`, and average by `strategy` and `means`.
+Only `superseded` uses `settings`, `strategy` and `means`.
 """

@@ -6,7 +6,6 @@ use block floating point: the first step finds a scale for each block, and the s
 changes in about four bytes each.
 """
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, islice
@@ -18,15 +17,12 @@ from compute.exact.quantize import Float64s
 from compute.flower.hosted.records import NamedArrays
 from compute.studies.averaging import BLOCK_VALUES, ERROR_BITS
 from compute.studies.ring import SumLayout
-from compute.studies.training.summing import pack_array, packed_layout, unpack_array
+from compute.studies.training.summing import packed_layout, unpack_array
 
 EXACT_VALUES_MAX: Final = 4096
 """Of all arrays together whose means are exact."""
-MAGNITUDE_MAX: Final = 2.0**128
-"""Just beyond the largest float32."""
 BLOCKS_BYTES_MAX: Final = 60 << 20
 FLAG_BITS: Final = 16
-_SHARE_POINT: Final = 64
 _VALUE_POINT: Final = 192
 WIDE_BITS: Final = 448
 """Holds a value times a share of up to 2^48, both in fixed point."""
@@ -48,15 +44,6 @@ class ArrayBlock:
         values = arrays[self.name].reshape(-1)[self.start : self.start + self.count]
         return np.where(np.isfinite(values), values, 0).astype(np.float64)
 
-    def measure_sizes(self, old: NamedArrays, new: NamedArrays, share: float) -> list[int]:
-        """Bound a site's weighted values and changes. Powers of two show no single value."""
-        if self.is_exact or self.name not in new:
-            return [0, 0]
-        values = self.read(new)
-        largest = (np.abs(part).max() for part in (values, values - self.read(old)))
-        sizes = (math.ceil(math.ldexp(size, _VALUE_POINT)) * fix_share(share) for size in largest)
-        return [1 << size.bit_length() if size else 0 for size in sizes]
-
 
 @dataclass(frozen=True, slots=True)
 class BlockCode:
@@ -65,8 +52,6 @@ class BlockCode:
     block: ArrayBlock
     shares: int
     """Of all sites, in fixed point."""
-    error: float
-    """The most by which the mean can differ from the exact one."""
     bits: int = WIDE_BITS
     shift: int = 0
     """A site sends its part of the mean × 2^shift."""
@@ -74,18 +59,8 @@ class BlockCode:
 
     @property
     def layout(self) -> SumLayout:
-        """How many values are smaller than the error, up to `_LOST_MIN`; then the values."""
+        """How many values are lost by rounding, up to `_LOST_MIN`; then the values."""
         return ((1, FLAG_BITS), *(self._run if self.block.is_exact else packed_layout(self._run)))
-
-    def encode(self, old: NamedArrays, new: NamedArrays, share: float) -> list[int]:
-        values, weight = self.block.read(new), fix_share(share)
-        sent = values - self.block.read(old) if self.sends_changes else values
-        is_lost = (np.abs(values) <= self.error) & (values != 0) & (sent != 0)
-        lost = min(int(is_lost.sum()), _LOST_MIN)
-        if self.block.is_exact:
-            return [lost, *(round(math.ldexp(value, _VALUE_POINT)) * weight for value in sent)]
-        units = np.rint(sent * math.ldexp(weight / self.shares, self.shift))
-        return [lost, *pack_array(self._run, units.astype(np.int64))]
 
     def decode(self, old: NamedArrays, totals: Iterator[int]) -> tuple[Float64s, bool]:
         """Take the mean from the next totals, and whether rounding has lost values."""
@@ -101,11 +76,6 @@ class BlockCode:
         return ((self.block.count, self.bits),)
 
 
-def fix_share(share: float) -> int:
-    """Turn a site's weight in the mean into fixed point."""
-    return math.ceil(math.ldexp(share, _SHARE_POINT))
-
-
 def split_blocks(arrays: NamedArrays) -> list[ArrayBlock]:
     names = sorted(arrays, key=lambda name: arrays[name].size)
     sizes = [arrays[name].size for name in names]
@@ -119,11 +89,14 @@ def split_blocks(arrays: NamedArrays) -> list[ArrayBlock]:
 def choose_codes(
     sizes: Mapping[ArrayBlock, Sequence[int]], shares: int, sites: int
 ) -> Iterator[BlockCode]:
-    """Choose the scale of each block, from the totals of `measure_sizes` and `fix_share`."""
+    """Choose the scale of each block, from the totals of the first step.
+
+    sizes: bounds of the sites' weighted values, and of their weighted changes.
+    """
     bytes_max = min(8, BLOCKS_BYTES_MAX // max(1, sum(block.count for block in sizes)))
     for block, (of_values, of_changes) in sizes.items():
         if block.is_exact:
-            yield BlockCode(block, shares, math.ldexp(1, -_VALUE_POINT - 1))
+            yield BlockCode(block, shares)
             continue
         # A variance that falls from 1 to 1e-9 would drown in its change.
         size = min(of_values, of_changes)
@@ -132,5 +105,4 @@ def choose_codes(
         wanted = max(0, exponent) + ERROR_BITS + (sites - 1).bit_length() + 2
         bits = 8 * min(-(-wanted // 8), bytes_max) if size else 8
         shift = bits - 2 - exponent
-        error = math.ldexp(sites, -shift - 1)
-        yield BlockCode(block, shares, error, bits, shift, size == of_changes)
+        yield BlockCode(block, shares, bits, shift, size == of_changes)

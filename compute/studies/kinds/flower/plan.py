@@ -1,4 +1,4 @@
-"""The settings from version 3 on: what the ServerApp would send, noted at the submitter."""
+"""The settings: what the ServerApp would send, noted at the submitter."""
 
 import json
 import math
@@ -12,12 +12,6 @@ from compute.flower.array_files import ArrayFile
 from compute.flower.child import InstalledApp
 from compute.flower.hosted.plans import STRATEGIES
 from compute.studies.kinds.flower.options import FlowerOptions
-from compute.studies.kinds.flower.settings import (
-    explain_skipped,
-    order_server,
-    read_object,
-    settings_malformed,
-)
 from compute.studies.kinds.flower.start_from import open_earlier, replace_start
 from compute.studies.rounds.optimizers import (
     JointAdagrad,
@@ -35,6 +29,7 @@ from p2p_aios.tables.names import quoted
 
 MESSAGES_BYTES_MAX: Final = 20_000
 PARCEL_BYTES_MAX: Final = 4 << 20
+ROUNDS_KEY: Final = "num-server-rounds"
 _ADAPTIVE: Final[Mapping[str, Callable[..., JointOptimizer]]] = {
     "FedAdam": JointAdam,
     "FedYogi": JointYogi,
@@ -96,7 +91,11 @@ def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
     Raises Invalid: `flower_unsupported`, `flower_start_unfit`; and as `InstalledApp.ask`.
     """
     earlier = None if options.start_from is None else open_earlier(Path(options.start_from))
-    start, order = StartFile(), order_server(options, "plan", ROUNDS_MAX)
+    start, changes = StartFile(), dict(options.run_config or {})
+    if options.rounds and ROUNDS_KEY in options.app.read().defaults:
+        changes[ROUNDS_KEY] = options.rounds
+    order = {"action": "plan", "run": 1, "site": 0, "sites": options.sites, "run_config": changes}
+    order |= {"rounds": options.rounds, "rounds_max": ROUNDS_MAX}
     plan = _ask(options.app, order | {"weights": str(start.path)})
     if not 1 <= plan["rounds"] <= ROUNDS_MAX:
         why = f"a study has 1 to {ROUNDS_MAX:,} rounds, not {plan['rounds']:,}; give --rounds"
@@ -113,7 +112,7 @@ def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
         rounds=plan["rounds"],
         strategy=plan["strategy"],
         optimizer=json.dumps(plan["optimizer"]),
-        run_config=json.dumps(order["run_config"]),
+        run_config=json.dumps(changes),
         messages=plan["messages"],
         values=values,
         parcel_bytes=len(start.attachment),
@@ -128,14 +127,14 @@ def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
 
 
 def needs(settings: FlowerSettingsV3) -> RowNeeds:
-    read_object(settings.run_config)
-    read_object(settings.messages)
+    _read_object(settings.run_config)
+    _read_object(settings.messages)
     if settings.strategy not in STRATEGIES:
-        raise settings_malformed()
+        raise _settings_malformed()
     try:
-        make_optimizer(settings.strategy, read_object(settings.optimizer))
+        make_optimizer(settings.strategy, _read_object(settings.optimizer))
     except Invalid, TypeError:
-        raise settings_malformed() from None
+        raise _settings_malformed() from None
     return RowNeeds((), app=settings.app)
 
 
@@ -171,6 +170,37 @@ def evaluate_result(
     order["weights"] = str(folder.absolute() / WEIGHTS_FILE)
     metrics: dict[str, Any] = _ask(app, order)["metrics"]
     return metrics
+
+
+def explain_skipped(stopped_at: str, has_more_phases: bool) -> list[str]:
+    """Warn of the part of the ServerApp that no study runs."""
+    if not stopped_at:
+        return []
+    if has_more_phases:
+        return [
+            "The result has only the first phase of the app. The ServerApp uses its Grid again "
+            f"after {stopped_at}, but a study runs nothing after the first strategy. Run "
+            "each further phase as its own study, which starts from model.safetensors."
+        ]
+    return [
+        f"The ServerApp's code after the start of its strategy ({stopped_at}) does not "
+        "run in a study. The final weights are in model.safetensors."
+    ]
+
+
+def _read_object(text: str) -> dict[str, Any]:
+    """Read JSON of the settings. Raises Invalid(`study_malformed`)."""
+    try:
+        found = json.loads(text)
+    except ValueError, RecursionError:
+        found = None
+    if not isinstance(found, dict):
+        raise _settings_malformed()
+    return found
+
+
+def _settings_malformed() -> Invalid:
+    return Invalid("study_malformed", "the settings are not those of a Flower app")
 
 
 def _ask(app: InstalledApp, order: dict[str, Any]) -> Any:

@@ -1,4 +1,4 @@
-"""What Flower's FedAvg and FedAvgM make of the sites' replies, calculated from masked sums.
+"""What Flower's FedAvg and FedAvgM make of the sites' replies, from the totals of version 2.
 
 As in Flower's `aggregate_arrayrecords`, the replies decide which arrays go on, and their types.
 Deviation: integers stay integers if their means are whole, and a counter is rounded.
@@ -13,18 +13,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s
-from compute.flower.hosted.records import NamedArrays, unpack_arrays
-from compute.studies.algorithm import Asking
+from compute.flower.hosted.records import NamedArrays
+from compute.studies.algorithm import Asking, refuse_measuring
 from compute.studies.averaging import ERROR_BITS
 from compute.studies.kinds.flower import means
-from compute.studies.kinds.flower.calls import CallApp, name_arrays
-from compute.studies.kinds.flower.settings import ARRAYS_BYTES_MAX
+from compute.studies.kinds.flower.settings import ARRAYS_BYTES_MAX, CallApp
 from compute.studies.result import list_names
-from compute.studies.ring import SumLayout, layout_values
+from compute.studies.ring import SumLayout
 from compute.studies.rounds.survey import ArrayVotes, check_alike
-from compute.studies.rows import SiteRows
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
 
 _WHOLE_WITHIN: Final = 1 / (1 << ERROR_BITS)
 
@@ -43,7 +40,7 @@ class JointArrays:
     def run_round(self, call: CallApp) -> Asking[list[int]]:
         """Train and average. Returns the total of `call`.
 
-        Raises Invalid, here or at a site: `flower_reply_unfit`, `update_diverged`.
+        Raises Invalid(`flower_reply_unfit`).
         """
         totals, old = iter((yield SurveyReplies(call))), self.arrays
         shares, trained = islice(totals, 2)
@@ -116,19 +113,12 @@ class SurveyReplies:
         sizes = 2 * len(means.split_blocks(self.call.arrays)), means.WIDE_BITS
         return ((1, means.WIDE_BITS), votes, sizes, *self.call.layout)
 
-    def measure(self, rows: SiteRows) -> list[int]:
-        old, (share, new, metrics) = self.call.arrays, _train(self.call, rows)
-        vector = [means.fix_share(share), share > 0]
-        for name in old:
-            vector += _vote(self.call, name, new[name]) if name in new else ArrayVotes()
-        for block in means.split_blocks(old):
-            vector += block.measure_sizes(old, new, share)
-        return vector + metrics
+    measure = refuse_measuring
 
 
 @dataclass(frozen=True, slots=True)
 class AddArrays:
-    """The site has stored the app's reply, so the codes also fit it after a restart."""
+    """Each site sends the values of its arrays, in these codes."""
 
     TAG = "AddArrays"
 
@@ -139,42 +129,7 @@ class AddArrays:
     def layout(self) -> SumLayout:
         return tuple(run for code in self.codes for run in code.layout)
 
-    def measure(self, rows: SiteRows) -> list[int]:
-        share, new, _ = _train(self.call, rows)
-        if not share:
-            return [0] * layout_values(self.layout)
-        return [value for code in self.codes for value in code.encode(self.call.arrays, new, share)]
-
-
-def _train(call: CallApp, rows: SiteRows) -> tuple[float, NamedArrays, list[int]]:
-    share, packed, metrics = call.run(rows)
-    if not share:
-        return 0, {}, metrics
-    new = name_arrays(unpack_arrays(packed), call.arrays)
-    # The submitter reads these messages, so they have no name or shape that only the site knows.
-    if not any(array.size for array in new.values()) or new.keys() - call.arrays.keys():
-        why = f"train must return all or some of the arrays that it gets: {listed([*call.arrays])}"
-        raise Invalid("flower_reply_unfit", why)
-    for name, array in new.items():
-        if array.shape != (shape := call.arrays[name].shape):
-            why = f"train must return {quoted(name)} with the shape that it gets, {shape}"
-            raise Invalid("flower_reply_unfit", why)
-    return share, new, metrics
-
-
-def _vote(call: CallApp, name: str, new: NDArray[Any]) -> ArrayVotes:
-    old, is_finite = call.arrays[name], np.isfinite(new)
-    where = f"in round {call.number}, a value of {quoted(name)}"
-    if not np.array_equal(new[~is_finite], old[~is_finite], equal_nan=True):
-        why = "has become infinite or NaN; check the app's data and its learning rate"
-        raise Invalid("update_diverged", f"{where} {why}")
-    for array in (old, new):
-        if float(np.abs(array[np.isfinite(array)]).max(initial=0)) >= means.MAGNITUDE_MAX:
-            why = "is beyond ±3.4e38, the most that a study can average"
-            raise Invalid("update_diverged", f"{where} {why}")
-    floats = (new.dtype == kind for kind in ("f2", "f4", "f8"))
-    is_replaced = bool((is_finite & ~np.isfinite(old)).any())
-    return ArrayVotes(*(1, *floats, not is_finite.all(), is_replaced))
+    measure = refuse_measuring
 
 
 def _cast(mean: Float64s, old: NDArray[Any], votes: ArrayVotes) -> NDArray[Any]:

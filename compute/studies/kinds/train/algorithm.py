@@ -139,11 +139,11 @@ def _explain(name: str, losses: dict[str, float | None]) -> str:
 
 
 def _discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
-    fit = say_what_fit_discloses(settings, rules)
+    fit = _say_what_fit_discloses(settings, rules)
     return " ".join([fit, shortcuts.DISCLOSED, *left_out.say_disclosed(settings, rules)])
 
 
-def say_what_fit_discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
+def _say_what_fit_discloses(settings: TrainSettings, rules: DisclosureRules) -> str:
     said = []
     if settings.model != "linear":
         said.append(

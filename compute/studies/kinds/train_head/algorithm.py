@@ -75,11 +75,11 @@ def _fit(settings: HeadSettings, study: StudyFacts) -> Asking[StudyResult]:
 
 
 def _discloses(settings: HeadSettings, rules: DisclosureRules) -> str:
-    fit = say_what_fit_discloses(settings, rules)
+    fit = _say_what_fit_discloses(settings, rules)
     return " ".join([fit, shortcuts.DISCLOSED, *left_out.say_disclosed(settings, rules)])
 
 
-def say_what_fit_discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
+def _say_what_fit_discloses(_settings: HeadSettings, rules: DisclosureRules) -> str:
     if not rules.allows_wide_models:
         return "The study ends without --allow-wide-models."
     return (

@@ -17,13 +17,12 @@ import numpy as np
 
 from compute.export.api import OddValueWarning, TrainedModel
 from compute.studies.course import StudyCourse
-from compute.studies.registry import find_algorithm
+from compute.studies.kinds.fedavg.algorithm import ALGORITHM
 from compute.studies.result import StudyResult
 from compute.studies.rules import DisclosureRules
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.errors import require
 from p2p_aios.tables.names import default_name
-from p2p_aios.types.studies import StudyKind
 from testnet.lab.bench import Measured
 from testnet.lab.bench.trees.models import open_rows
 from testnet.lab.mnist import PIXELS, load_mnist
@@ -92,17 +91,16 @@ def compare_trainings(work: Work, seed: int) -> dict[str, float]:
         "study": joint,
         "pooled_adam": pooled(optimizer="adam", batch=facts["batch"], patience=0),
         "pooled_sgd": pooled(batch=batch, **rule),
-        "version_3": train_network(work, 3, seed=seed),
+        "plain_averaging": train_network(work, seed=seed, server_momentum=0),
     }
     scores = {way: score_network(work, result) for way, result in results.items()}
     return scores | {"constant": _score_constant(work, unpack_outcome(joint))}
 
 
-def train_network(work: Work, version: int = 4, **options: Any) -> StudyResult:
-    algorithm = find_algorithm(StudyKind("fedavg", version))
-    settings = algorithm.make(work.label, **work.options | options)
-    needs, names = algorithm.needs(settings), tuple(map(str, range(len(work.sites))))
-    course = StudyCourse(algorithm, settings, names, (RULES,) * len(names), bytes(32))
+def train_network(work: Work, **options: Any) -> StudyResult:
+    settings: Any = ALGORITHM.make(work.label, **work.options | options)
+    needs, names = ALGORITHM.needs(settings), tuple(map(str, range(len(work.sites))))
+    course = StudyCourse(ALGORITHM, settings, names, (RULES,) * len(names), bytes(32))
     with open_rows(work.sites, needs) as sites:
         allowed = [replace(rows, modules=frozenset(needs.modules)) for rows in sites]
         for _ in course.run_locally(allowed):

@@ -1,4 +1,4 @@
-"""Version 2 of `flower`, for the studies and sites of release 0.14.0.
+"""What is needed to verify the stored studies of earlier versions of `flower`.
 
 The start weights are the attachment, and each round takes two ordinary steps, in which every site
 reads the whole update of every other.
@@ -7,19 +7,19 @@ reads the whole update of every other.
 import base64
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
+import numpy as np
+
+from compute.exact.quantize import Float64s
 from compute.flower.hosted.records import NamedArrays, pack_arrays, unpack_arrays
 from compute.flower.metrics import MetricMeans
 from compute.studies.algorithm import (
-    LARGE_VECTOR_BYTES_MAX,
-    Algorithm,
     Asking,
     StudyFacts,
 )
-from compute.studies.averaging import ROUND_STEPS
-from compute.studies.kinds.flower.calls import CallApp
-from compute.studies.kinds.flower.options import FlowerOptions
+from compute.studies.averaging import JointWeights
+from compute.studies.kinds.flower.algorithm import ALGORITHM
 from compute.studies.kinds.flower.phases import (
     explain_gaps,
     explain_ignored,
@@ -29,17 +29,15 @@ from compute.studies.kinds.flower.phases import (
 )
 from compute.studies.kinds.flower.settings import (
     ROUNDS_MAX,
+    CallApp,
     FlowerRequest,
     FlowerSettings,
-    make_request,
-    needs,
 )
 from compute.studies.kinds.flower.strategy import JointArrays
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rounds.start import spell_attachment
-from compute.studies.rules import DisclosureRules
+from compute.studies.rows import RowNeeds
 from p2p_aios.errors import Invalid
-from p2p_aios.types.studies import StudyKind
 
 
 class ArrayStrategy(Protocol):
@@ -50,6 +48,21 @@ class ArrayStrategy(Protocol):
     def run_round(self, call: CallApp) -> Asking[list[int]]: ...
 
     def explain(self) -> list[str]: ...
+
+
+class FlatArrays:
+    """Version 1 averages one flat vector, and casts each mean to the type of its start array."""
+
+    def __init__(self, arrays: NamedArrays, sites: int, momentum: float) -> None:
+        self.arrays, self._model = arrays, JointWeights(_flatten(arrays), sites, momentum)
+
+    def run_round(self, call: CallApp) -> Asking[list[int]]:
+        totals = yield from self._model.run_round(call)
+        self.arrays = _unflatten(self._model.weights, self.arrays)
+        return totals.sums
+
+    def explain(self) -> list[str]:
+        return []
 
 
 def conduct(settings: FlowerRequest, study: StudyFacts) -> Asking[StudyResult]:
@@ -89,24 +102,6 @@ def run_rounds(
     return StudyResult({"metrics": table}, facts, warnings + model.explain(), {"weights": weights})
 
 
-def discloses(settings: FlowerSettings, rules: DisclosureRules) -> str:
-    return (
-        f"{disclose_means(settings, rules)} For each array, the sites also see sums that show its "
-        "types, the order of magnitude of its values and changes, and whether some are infinite or "
-        "too small to average."
-    )
-
-
-def disclose_means(settings: FlowerSettings, _rules: DisclosureRules) -> str:
-    return (
-        f"The app runs with your rights, and reads its own data. In each of {settings.rounds} "
-        "rounds, its weights and metrics leave under masks. The sites see their mean, with the "
-        "names of the metrics and the total of examples. The submitter chooses "
-        "the start weights and the config. A mean has no ε, can show single rows, and obeys no "
-        "least cell size. Afterwards, your tables can never get a privacy budget."
-    )
-
-
 def _tabulate(rounds: Mapping[tuple[int, str], MetricMeans], study: StudyFacts) -> ResultTable:
     rows: list[tuple[Figure, ...]] = []
     for (number, name), phase in rounds.items():
@@ -116,16 +111,35 @@ def _tabulate(rounds: Mapping[tuple[int, str], MetricMeans], study: StudyFacts) 
     return ResultTable(("round", "phase", "metric", "value", "examples"), rows)
 
 
-ALGORITHM: Final[Algorithm[Any]] = Algorithm(
-    StudyKind("flower", 2),
-    FlowerRequest,
-    make_request,
-    needs,
-    conduct,
-    steps_max=3 + ROUND_STEPS * ROUNDS_MAX,
-    discloses=discloses,
-    vector_bytes_max=LARGE_VECTOR_BYTES_MAX,
-    usual_steps=lambda settings: ROUND_STEPS * settings.rounds + 5,
-    options=FlowerOptions,
-    title="a Flower app that you have installed, with federated averaging",
+def _flatten(arrays: NamedArrays) -> Float64s:
+    return np.concatenate([[], *(array.ravel() for array in arrays.values())], dtype=np.float64)
+
+
+def _unflatten(weights: Float64s, like: NamedArrays) -> NamedArrays:
+    """Means of integers are rounded. No cast overflows, because machines differ in that."""
+    arrays, ends = {}, np.cumsum([array.size for array in like.values()])
+    for (name, old), part in zip(like.items(), np.split(weights, ends[:-1]), strict=True):
+        if old.dtype.kind == "f":
+            part = part.clip(np.finfo(old.dtype).min, np.finfo(old.dtype).max)
+        else:
+            limits = np.iinfo(np.uint8 if old.dtype == bool else old.dtype)
+            part = np.rint(part).clip(limits.min, min(limits.max, 1 << 62))
+        arrays[name] = part.astype(old.dtype).reshape(old.shape)
+    return arrays
+
+
+_SECOND: Final = replace(
+    ALGORITHM,
+    settings=FlowerRequest,
+    needs=lambda settings: RowNeeds((), app=settings.app),
+    conduct=conduct,
+    steps_max=3 + 2 * ROUNDS_MAX,
+    plan_rounds=None,
 )
+_FIRST: Final = replace(
+    _SECOND,
+    settings=FlowerSettings,
+    conduct=lambda settings, study: run_rounds(settings, study, FlatArrays),
+    steps_max=243,
+)
+VERSIONS: Final = {1: _FIRST, 2: _SECOND}

@@ -1,9 +1,0 @@
-"""Version 3 of `describe`, for the studies and sites of release 0.14.0."""
-
-from dataclasses import replace
-from typing import Final
-
-from compute.studies.kinds.describe import algorithm
-from p2p_aios.types.studies import StudyKind
-
-ALGORITHM: Final = replace(algorithm.ALGORITHM, kind=StudyKind("describe", 3))
