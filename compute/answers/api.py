@@ -77,7 +77,7 @@ from compute.answers.pictures import (
 )
 from compute.answers.rankings import rank, read_top
 from compute.answers.receipts import AnswerReceipt
-from compute.answers.samplers import SAMPLERS, asked_samplers, read_samplers
+from compute.answers.samplers import SAMPLERS, read_samplers
 from compute.answers.selection import FieldSelection
 from compute.answers.skills import FIRST_RULE
 from compute.answers.steps import (
@@ -109,4 +109,3 @@ from compute.answers.thinking import (
     without_thinking,
 )
 from compute.answers.tools import CALLS_MAX
-from compute.answers.versions import in_version_4, limit_question, oldest_question, undisputable

@@ -11,7 +11,7 @@ from compute.answers.drafts.drafter import Drafter
 from compute.answers.grammar import TokenGrammar, check_grammar, json_rule, list_narrowings
 from compute.answers.json_schemas import read_schema
 from compute.answers.narrowings import Narrowing
-from compute.answers.samplers import SAMPLERS, asked_samplers, open_sampling, read_samplers
+from compute.answers.samplers import SAMPLERS, open_sampling, read_samplers
 from compute.answers.skills import (
     COUNT,
     GGUF_INPUT_BYTES_MAX,
@@ -29,7 +29,6 @@ from compute.answers.skills import (
     read_number,
     record,
 )
-from compute.answers.steps import has_results
 from compute.answers.thinking import (
     BUDGET,
     SWITCH,
@@ -42,7 +41,7 @@ from compute.answers.thinking import (
     without_thinking,
 )
 from compute.answers.tool_calls import CallingForm
-from compute.answers.tool_prompts import encode_question, has_dialect, syntax_of
+from compute.answers.tool_prompts import encode_question, syntax_of
 from compute.answers.transformer import TransformerSkill
 from compute.answers.writing import AnswerWriter, GrowingAnswer
 from compute.exact.transformer import GGUF_VERSIONS
@@ -53,7 +52,6 @@ from compute.pretrained.api import (
     Thinking,
     is_in_memory,
     load_shared,
-    may_have_mark,
 )
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import (
@@ -143,9 +141,6 @@ class WritingSkill(TransformerSkill, ABC):
         older.input_schema = self.input_schema | {"properties": kept}
         return older
 
-    def differs_in_5(self, read: Json, output: Json | None = None, /) -> bool:
-        return bool(asked_samplers(read)) or super().differs_in_5(read, output)
-
     def open_drafters(self, draft: Pretrained | None = None) -> list[Drafter]:
         """The default ones, and this draft model. Raises as `open_drafters`."""
         return open_drafters(self.pretrained, draft)
@@ -218,23 +213,6 @@ class ChatSkill(WritingSkill):
     @property
     def can_think(self) -> bool:
         return self.version >= 5 and self.coder.thought_marks is not None
-
-    def differs_in_5(self, read: Json, output: Json | None = None, /) -> bool:
-        """Without an output, it also takes arguments that are not read yet, and raises as that."""
-        if super().differs_in_5(read, output) or THOUGHT in (output or {}):
-            return True
-        if (read.get("tools") or has_results(read)) and has_dialect(self.coder):
-            return True
-        if output is None and self.can_think:
-            read = self.read(read)
-        answers = (own["content"] for own in read["messages"] if own["role"] == "assistant")
-        if read != without_thinking(read) or any(map(may_have_mark, answers)):
-            return self.can_think
-        if tools.find_addition(read):  # The mark of a thought competes with a grammar's tokens.
-            return self._may_think(read)
-        if output is None and self.can_think:
-            return begin_thought(self.coder, self._encode(read), self._thinking(read)) is not None
-        return False
 
     def read(self, arguments: Json) -> Json:
         """With a schema or tools, it is too slow for an event loop, and raises as `read_schema`."""

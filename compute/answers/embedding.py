@@ -111,9 +111,6 @@ class LastTokenSkill(EmbedSkill):
             raise Invalid("skill_missing", "a decoder embeds in version 5 of answers; update AIOS")
         return super().read(arguments)
 
-    def differs_in_5(self, *_: object) -> bool:
-        return True
-
     def estimate_work(self, tokens: int) -> int:
         """Count the multiplications for a text, with those of its attention."""
         sizes = self.pretrained.architecture

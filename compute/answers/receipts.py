@@ -35,10 +35,6 @@ RECEIPT_VERSION: Final = 6
 """The newest. From the rules of version 3 on, it is one more than their version."""
 _RULES: Final = {2: 2, ARITHMETIC_RECEIPT: 2, 4: 3, 5: 4, RECEIPT_VERSION: 5}
 _CHAPTER_BY_SCHEMA: Final = {2: 1, 3: 2, 4: 3, 5: 4, 6: 5}
-ARITHMETIC_HEADER: Final = "aios-arithmetic"
-"""With it, a caller names the newest version of the exact pass that it can check."""
-ANSWERS_HEADER: Final = "aios-answers"
-"""The same for the version of answers."""
 RECEIPT_KEY: Final = "aios/receipt"
 METADATA: Final = ("_meta", "meta", "metadata")
 """The fields in which MCP, its library for Python, and A2A have RECEIPT_KEY."""
@@ -94,25 +90,18 @@ class AnswerReceipt:
         return DisputeAnswer(self.claim, self.signed.signature, *parts)
 
     @property
-    def needs_new_rules(self) -> bool:
-        """Whether version 1 of `agents` refuses its dispute."""
-        return self.chapter_version > 1
-
-    @property
     def chapter_version(self) -> int:
         """The oldest version of `agents` that takes its dispute."""
         return _CHAPTER_BY_SCHEMA[version_of(self.dispute)]
 
     def to_json(self) -> Json:
-        """Older programs refuse unknown fields, and tell by `version` that they are too old."""
-        signed = schema.to_json(self.signed, version=max(2, version_of(self.claim)))
-        signed["claim"]["version"] = signed["claim"].pop("rules", 1)
+        """In JSON, the `version` of the claim stands for its `rules`."""
+        signed = schema.to_json(self.signed)
+        signed["claim"]["version"] = signed["claim"].pop("rules")
         if self.claim.rules >= 3:
             signed["claim"]["version"] = self.claim.rules + 1
         elif self.claim.arithmetic > 1:
             signed["claim"]["version"] = ARITHMETIC_RECEIPT
-        if self.claim.steps is None:
-            signed["claim"].pop("steps", None)
         steps = {"steps": list(self.steps)} if self.steps else {}
         proofs = {} if self.proofs is None else {"proofs": self.proofs}
         return {"input": self.input, "output": self.output, **signed, **steps, **proofs}

@@ -47,10 +47,6 @@ class RerankSkill(HeadSkill):
         check_names(arguments, _TEXTS | _LIMITS if self.version >= 4 else _TEXTS)
         return read_pair(arguments, self.head.tokens)
 
-    def differs_in_4(self, read: Json, /) -> bool:
-        has_limit = any(name in read for name in _LIMITS)
-        return has_limit or any(self.coder.has_names(read[name]) for name in _TEXTS)
-
     def from_text(self, text: str) -> Json:
         return parse_pair(text)
 
@@ -92,7 +88,7 @@ def read_pair(arguments: Json, tokens: int) -> Json:
     if not isinstance(document := arguments.get("document"), str):
         raise malformed("`document` must be a text", "document")
     limits = {name: read_number(arguments, name, schema) for name, schema in _LIMITS.items()}
-    # One that cuts nothing more is left out, so that older programs can check the receipt.
+    # A limit beyond the model's own is left out, or the pair could exceed its context.
     binding = {name: most for name, most in limits.items() if most and most < tokens}
     return {"query": query, "document": document, **binding}
 

@@ -2,7 +2,6 @@
 
 from functools import cached_property
 
-from compute.answers.skills import Json
 from compute.exact.quantize import Int32s
 from compute.exact.transformer.lora import LoraFactors
 from compute.models.lora.recipe import LoraRecipe
@@ -39,14 +38,6 @@ class TransformerSkill:
     def reads_names(self) -> bool:
         """Whether `[SEP]` in a text is that token. A fine-tuning has learned it as text."""
         return self.version >= 4 and self._tuning is None
-
-    def differs_in_4(self, read: Json, /) -> bool:
-        """Whether version 3 might give another output for these arguments, or refuse them."""
-        return self._tuning is None and "text" in read and self.coder.has_names(read["text"])
-
-    def differs_in_5(self, _read: Json, _output: Json | None = None, /) -> bool:
-        """The same for version 4. Without an output, it tells whether any output might differ."""
-        return False
 
     def factors(self) -> LoraFactors:
         if self._tuning is None:

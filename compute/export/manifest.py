@@ -32,7 +32,7 @@ FIRST_VERSION: Final = 1
 VERSION: Final = 2
 """It has `report.json`, a longer card, and metadata in the ONNX file."""
 FIRST_TRAINING_VERSION: Final = 3
-"""Only the folders of training jobs have it and the next, so older programs open all others."""
+"""Only the folders of training jobs have it and the next."""
 TRAINING_VERSION: Final = 4
 """Its card has `warnings`, and its rows are divided by persons."""
 WARNED_VERSION: Final = 5
@@ -195,10 +195,7 @@ def with_warnings(manifest: ModelManifest, warnings: Sequence[str]) -> ModelMani
 
 
 def format_manifest(manifest: ModelManifest) -> bytes:
-    members = schema.to_json(manifest)
-    if not manifest.warnings:  # Older programs refuse a field that they do not know.
-        del members["warnings"]
-    return json.dumps(members, indent=2).encode() + b"\n"
+    return json.dumps(schema.to_json(manifest), indent=2).encode() + b"\n"
 
 
 def is_model_folder(path: str) -> bool:

@@ -36,7 +36,6 @@ from compute.features.encoding import (
     read_features,
     stamp_features,
 )
-from compute.features.fallback import fall_back
 from compute.features.fit import (
     CLIP,
     LISTED_MAX,

@@ -5,8 +5,8 @@ contains no floats: scales are decimal texts. The names of the classes and field
 format, and so are the rules of `cells`, `column_types`, `notation`, `levels` and `inputs`. A change
 of any of them is a new VERSION.
 
-A document has the lowest version that expresses it (`stamp_features`), so that older programs can
-take part in its task. An added field is None by default, and `features.json` then lacks it.
+A document has the lowest version that expresses it (`stamp_features`), so that a new version
+changes no CID. An added field is None by default, and `features.json` then lacks it.
 """
 
 from dataclasses import dataclass

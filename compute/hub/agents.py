@@ -11,17 +11,11 @@ import trio
 from compute.answers.api import (
     WRITING,
     EngineStep,
-    asked_samplers,
     describe_narrowings,
-    in_version_4,
-    is_transformer,
     kind_of,
-    limit_question,
-    oldest_question,
     require_skill,
     schemas_of,
     tools,
-    undisputable,
     without_offer,
 )
 from compute.answers.receipts import (
@@ -31,13 +25,11 @@ from compute.answers.receipts import (
     sign_claim,
 )
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
-from compute.exact import transformer
 from compute.export.descriptions import full_name, metrics_of
 from compute.hub.acting.loop import ToolLoop, refuse_callers_tools
 from compute.hub.acting.toolbox import Toolbox
 from compute.hub.batching import Batcher, OnPiece, naming_input
 from compute.hub.cashier import Cashier
-from compute.hub.old_callers import check_addition, check_pass, too_old_for
 from compute.hub.served import ServedModel
 from compute.hub.uploads import describe_image, too_large, with_pixels
 from p2p_aios.codec import schema
@@ -66,8 +58,6 @@ INPUTS_AT_ONCE: Final = 16
 """After reading or signing so many, a call lets the others run."""
 READERS_MAX: Final = 2
 """Threads in which an agent reads schemas and tools. Its engines never wait for them."""
-TOOLS_VERSION: Final = 3
-"""The first version of answers that has tools and schemas."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,16 +104,10 @@ class CallPayment:
     on_answers: Callable[["CallPayment", list[HubAnswer]], None] | None = None
     upload: bytes = field(default=b"", repr=False)
     """What `lift_upload` has taken out of the body."""
-    arithmetic: int = transformer.VERSION
-    """The version of the exact pass with which a pretrained model answers."""
     depth: int = 0
     """Through how many agents the call has come, each using the next as a tool."""
     is_covered: bool = False
     """Whether another agent of this hub makes it, whose caller has paid."""
-    answers: int = ANSWER_VERSION
-    """The newest version of answers that the caller can check."""
-    takes_gguf: bool = True
-    """False if the caller says that it can check only an earlier exact pass."""
     on_thought: OnPiece | None = None
     """Gets the pieces of a chat's thought, which come before those of its text."""
 
@@ -142,8 +126,8 @@ class HubAgent:
     """Whether the DAO has left its channel without a model."""
     is_cut_off: bool = False
     """Whether the last attempt to read its entry has failed."""
-    disputable: int = 1
-    """The newest version of answers that its chain can judge. With a bond, it signs no newer."""
+    undisputable: str | None = None
+    """With a bond: why its chain cannot judge its answers. Until it can, it signs none."""
     input_bytes_max: int | None = None
     """With a bond, no more than fits a dispute on its chain."""
     toolbox: Toolbox | None = None
@@ -152,11 +136,6 @@ class HubAgent:
         default_factory=lambda: trio.CapacityLimiter(READERS_MAX), init=False, repr=False
     )
 
-    @property
-    def is_held_back(self) -> bool:
-        """Whether it has a bond on a chain that cannot yet judge answers with tools."""
-        return bool(self.entry and self.entry.bond) and self.disputable < TOOLS_VERSION
-
     def check_healthy(self) -> None:
         """Raises as `check_ready`, and Unavailable(`node_unreachable`) if it cannot be paid."""
         self.check_ready()
@@ -164,9 +143,11 @@ class HubAgent:
             raise Unavailable("node_unreachable", "the hub cannot read deposits", Trait.AGAIN)
 
     def check_ready(self) -> None:
-        """Raises Invalid(`agent_ended`), Unavailable(`agent_modelless`)."""
+        """Raises Invalid: `agent_ended`, `answer_undisputable`; Unavailable(`agent_modelless`)."""
         if self.entry is not None:
             check_serving(self.entry)
+        if self.undisputable is not None:
+            raise Invalid("answer_undisputable", self.undisputable)
         if self.is_withdrawn:
             why = f"the DAO's channel {self.channel} has no model now"
             raise Unavailable("agent_modelless", why, Trait.AGAIN)
@@ -197,22 +178,16 @@ class HubAgent:
     ) -> list[HubAnswer]:
         """One call. It stays with the model that it has begun with.
 
-        Raises Invalid: `answer_undisputable`, `unsupported_parameter`, and as `check_ready`,
-        `ModelSkill.read`, `Cashier.charging` and `Batcher.answer`.
+        Raises Invalid(`unsupported_parameter`), and as `check_ready`, `ModelSkill.read`,
+        `Cashier.charging` and `Batcher.answer`.
         """
         self.check_ready()
         served, own = self.served, self.skill(skill)
-        if served.batcher_v1 is None:
-            payment.arithmetic = served.arithmetic
-        check_pass(payment.arithmetic, payment.answers, payment.takes_gguf)
-        running = served.batcher_v1 if payment.arithmetic == 1 else served.batcher
-        batcher, height = require(running, "a served model runs"), served.height
+        batcher, height = require(served.batcher, "a served model runs"), served.height
         read: list[Json] = []
         questions: list[ModelQuestion] = []
         if payment.upload and not served.image:
             raise too_large()
-        if skill in WRITING and self._newest_version(payment) < 5:
-            own, inputs = served.skills_v4[skill], [self._for_4(it, payment) for it in inputs]
         if skill is Skill.CHAT and self.toolbox is not None:
             (chat,) = inputs
             with batcher.holding(1):
@@ -225,11 +200,9 @@ class HubAgent:
                         read.append(
                             own.read(await with_pixels(served.image, given, payment.upload))
                         )
-                    elif skill is Skill.CHAT:
-                        read.append(await self._read_chat(own, given, payment))
                     else:
                         read.append(await self.read(own, given))
-                    questions.append(self._question(served, skill, given, read[-1], payment))
+                    questions.append(self._question(served, skill, given, read[-1]))
                 if len(read) % INPUTS_AT_ONCE == 0:
                     await trio.lowlevel.checkpoint()
 
@@ -244,8 +217,7 @@ class HubAgent:
                 )
                 answers = []
                 for given, input, asked, step in zip(inputs, read, questions, steps, strict=True):
-                    oldest = _oldest(served, asked, input, step)
-                    receipt = self._sign(served, height, payment.arithmetic, oldest, input, step)
+                    receipt = self._sign(served, height, asked, input, step)
                     is_unused = skill is Skill.CHAT and tools.are_unused(given, input)
                     narrowed = await self._describe_narrowings(own, [receipt])
                     remarks = served.fairness, step.odd_values, is_unused, narrowed
@@ -293,36 +265,22 @@ class HubAgent:
         payment: CallPayment,
         on_piece: OnPiece | None,
     ) -> HubAnswer:
-        """A chat with its own tools. All steps have one seed, one version, and one price."""
-        served, height, version = self.served, self.served.height, self._newest_version(payment)
-        own = (served.skills if version >= 5 else served.skills_v4)[Skill.CHAT]
+        """A chat with its own tools. All steps have one seed and one price."""
+        served, height, own = self.served, self.served.height, self.skill(Skill.CHAT)
         refuse_callers_tools(given)
-        check_addition(payment.arithmetic, "tools")
-        chat = await self.read(
-            own, without_offer(toolbox.with_thinking(given) if version >= 5 else given)
-        )
-        seeded = {"seed": self._question(served, Skill.CHAT, given, chat, payment).seed}
+        chat = await self.read(own, without_offer(toolbox.with_thinking(given)))
+        seeded = {"seed": self._question(served, Skill.CHAT, given, chat).seed}
 
         async def ask_model(arguments: Json, is_streamed: bool) -> AnswerReceipt:
             read = await self.read(own, arguments)
-            question = self._question(served, Skill.CHAT, seeded, read, payment)
-            if loop.steps:
-                question = replace(question, version=loop.steps[0].receipt.claim.rules)
+            question = self._question(served, Skill.CHAT, seeded, read)
             to_text, to_thought = (on_piece, payment.on_thought) if is_streamed else (None, None)
             (step,) = await batcher.answer([question], to_text, payment.caller, to_thought)
-            if not loop.steps:
-                question = _oldest(served, question, read, step)
-            return self._sign(served, height, payment.arithmetic, question, read, step)
+            return self._sign(served, height, question, read, step)
 
         knows_tools = cast("ChatSkill", own).knows_tools
         loop = ToolLoop(
-            toolbox,
-            ask_model,
-            knows_tools,
-            payment.depth,
-            payment.answers,
-            on_piece,
-            payment.on_thought,
+            toolbox, ask_model, knows_tools, payment.depth, on_piece, payment.on_thought
         )
         refusal = None
         async with self._charging(payment, 1):
@@ -361,30 +319,8 @@ class HubAgent:
         narrowings = await trio.to_thread.run_sync(find, version, *chats, limiter=self._readers)
         return describe_narrowings(narrowings, *(own.output for own in receipts))
 
-    def _newest_version(self, payment: CallPayment) -> int:
-        """Of answers, which the caller can check, and its chain can judge if it has a bond."""
-        version = TOOLS_VERSION if payment.arithmetic == 1 else payment.answers
-        return min(version, self.disputable) if self.entry and self.entry.bond else version
-
-    def _for_4(self, given: Json, payment: CallPayment) -> Json:
-        """Where version 5 cannot be used, a wish to think is passed over, as it was before."""
-        for name in asked_samplers(given):
-            is_held_back = payment.arithmetic > 1 and payment.answers >= 5
-            raise undisputable(f"`{name}`", 5) if is_held_back else too_old_for(f"`{name}`")
-        return in_version_4(given)
-
-    async def _read_chat(self, skill: ModelSkill, given: Json, payment: CallPayment) -> Json:
-        """Where version 3 cannot be used, tools that the model need not call are left out."""
-        is_optional = given.get("tool_choice") in (None, "auto", "none")
-        if is_optional and (self.is_held_back or payment.arithmetic == 1):
-            given = without_offer(given)
-        read = await self.read(skill, given)
-        if addition := tools.find_addition(read):
-            check_addition(payment.arithmetic, addition)
-        return read
-
     def _question(
-        self, served: ServedModel, skill: Skill, given: Json, read: Json, payment: CallPayment
+        self, served: ServedModel, skill: Skill, given: Json, read: Json
     ) -> ModelQuestion:
         seed = threshold = 0
         if skill in WRITING and (seed := read_number(given, "seed", SEED)) is None:
@@ -392,18 +328,12 @@ class HubAgent:
         elif skill in (Skill.DECIDE, Skill.CLASSIFY) and served.may_abstain:
             threshold = round(self.threshold * METRIC_ONE)
         rule = served.embedding if skill is Skill.EMBED else None
-        input = self.encode(read)
-        version = TOOLS_VERSION if payment.arithmetic == 1 else payment.answers
-        question = ModelQuestion(skill, input, seed, threshold, version, rule)
-        if self.entry and self.entry.bond:
-            return limit_question(question, read, self.disputable)
-        return question
+        return ModelQuestion(skill, self.encode(read), seed, threshold, ANSWER_VERSION, rule)
 
     def _sign(
         self,
         served: ServedModel,
         height: Height,
-        arithmetic: int,
         question: ModelQuestion,
         input: Json,
         step: EngineStep,
@@ -427,13 +357,6 @@ class HubAgent:
             rules=question.version,
             embedding=question.embedding,
             base=served.base,
-            arithmetic=arithmetic if is_transformer(served.base) else 1,
+            arithmetic=served.arithmetic,
         )
         return AnswerReceipt(sign_claim(self.key, served.chain, claim), input, output)
-
-
-def _oldest(
-    served: ServedModel, asked: ModelQuestion, input: Json, step: EngineStep
-) -> ModelQuestion:
-    output, skill = require(step.output, "a last step has an output"), served.skills[asked.skill]
-    return oldest_question(asked, input, output, served.base is not None, skill)

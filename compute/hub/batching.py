@@ -5,7 +5,6 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from functools import cache
 from itertools import count
 from math import inf
 from typing import Any, Final, Protocol
@@ -53,16 +52,6 @@ class Stepper(Protocol):
         dropped: Collection[int] = (),
         callers: Mapping[int, bytes] | None = None,
     ) -> dict[int, EngineStep]: ...
-
-
-class LazyEngine:
-    """A `Stepper` that takes no memory for its model until somebody asks it."""
-
-    def __init__(self, open_engine: Callable[[], Stepper]) -> None:
-        self._engine = cache(open_engine)
-
-    def step(self, *arguments: Any, **named: Any) -> dict[int, EngineStep]:
-        return self._engine().step(*arguments, **named)
 
 
 @dataclass(frozen=True, slots=True)

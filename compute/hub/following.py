@@ -39,10 +39,9 @@ from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.governance.queries import GetChannel, get_channel
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.chapters import follows_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.system.files import try_lock
 from p2p_aios.types.agents import RenewAgent
-from p2p_aios.types.answers import ANSWER_VERSION
 from p2p_aios.units import Height
 
 POLL_S: Final = 1.0
@@ -169,16 +168,21 @@ async def open_registered(
     if entry.locked:
         agent.input_bytes_max = disputable_bytes(await client.params())
         check_disputable(served.model, agent.input_bytes_max)
-    await _read_disputable(client, agent)
+        agent.undisputable = await _find_undisputable(client)
+        if agent.undisputable is not None:
+            log.warning("%s refuses all questions for now: %s", agent.name, agent.undisputable)
     return agent
 
 
-async def _read_disputable(client: Client, agent: HubAgent) -> None:
-    """Each version of the chapter judges the answers of the same version."""
-    for version in range(agent.disputable + 1, ANSWER_VERSION + 1):
-        if not await follows_chapter(client, NAME, version):
-            return
-        agent.disputable = version
+async def _find_undisputable(client: Client) -> str | None:
+    """Say why the chain cannot judge new answers. The hub still runs, to collect its vouchers."""
+    try:
+        await require_newest(client, "an answer with a bond", NAME)
+    except Invalid as fault:
+        if fault.code != "unknown_action":
+            raise
+        return fault.message
+    return None
 
 
 @contextmanager
@@ -268,7 +272,8 @@ class AgentFollower:
         if view.record.has_ended and not agent.entry.has_ended:
             log.warning("%s is %s, and answers no more", agent.name, view.status.name.lower())
         agent.entry = view.record
-        await _read_disputable(self.client, agent)
+        if agent.undisputable is not None:
+            agent.undisputable = await _find_undisputable(self.client)
         return view.model, view.height
 
     async def _repeat(self, work: Callable[[], Awaitable[None]]) -> None:

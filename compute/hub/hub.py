@@ -99,5 +99,4 @@ class Hub:
 
 
 def _taken(agent: HubAgent) -> int:
-    batchers = agent.served.batcher, agent.served.batcher_v1
-    return sum(batcher.taken for batcher in batchers if batcher is not None)
+    return agent.served.batcher.taken if agent.served.batcher else 0

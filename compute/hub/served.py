@@ -1,12 +1,11 @@
 """The model that an agent of a hub serves, with its skills and its running engines."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 
 from compute.answers.api import WRITING, OpenedModel, claimed_base, is_transformer, skills_of
 from compute.answers.envelopes import fairness_remark
 from compute.answers.skills import Json, ModelSkill
-from compute.exact import transformer
 from compute.export.api import TrainedModel
 from compute.export.manifest import ModelManifest
 from compute.hub.batching import Batcher, BatchLimits
@@ -34,8 +33,6 @@ class ServedModel:
     batcher: Batcher | None = None
     """None until it runs."""
     embedding: EmbeddingRule | None = None
-    batcher_v1: Batcher | None = None
-    """Of a pretrained model, for callers that can check only version 1 of the exact pass."""
     registered_on: Hash = NO_CHAIN
     """The chain of the agent that has brought it."""
 
@@ -46,18 +43,10 @@ class ServedModel:
 
     @property
     def arithmetic(self) -> int:
-        """The version of the exact pass in `batcher`, if it is a pretrained transformer."""
+        """For its claims: the version of the exact pass of a pretrained transformer, or else 1."""
         if isinstance(self.model, OpenedModel) and is_transformer(self.base):
             return self.model.version
-        return transformer.VERSION
-
-    @property
-    def in_first_pass(self) -> OpenedModel | None:
-        """The model for `batcher_v1`, if there is one."""
-        model = self.model
-        if isinstance(model, OpenedModel) and is_transformer(self.base):
-            return replace(model, version=1) if model.oldest_version == 1 else None
-        return None
+        return 1
 
     @property
     def trained(self) -> TrainedModel:
@@ -77,11 +66,6 @@ class ServedModel:
     @cached_property
     def skills(self) -> dict[Skill, ModelSkill]:
         return skills_of(self.model)
-
-    @cached_property
-    def skills_v4(self) -> dict[Skill, ModelSkill]:
-        """They read the questions that cannot be answered in version 5."""
-        return skills_of(self.model, 4)
 
     @property
     def first_skill(self) -> ModelSkill:

@@ -18,7 +18,7 @@ from compute.hub.access import ApiKey, HubAccess, parse_origin
 from compute.hub.acting.file import ListedTools
 from compute.hub.acting.opening import open_toolboxes
 from compute.hub.agents import HubAgent
-from compute.hub.batching import Batcher, LazyEngine
+from compute.hub.batching import Batcher
 from compute.hub.following import AgentFollower, keeping_vouchers
 from compute.hub.hub import Hub
 from compute.hub.protocols import a2a, completions, mcp, native, rerank, responses
@@ -168,10 +168,6 @@ async def _start(
         on_batch,
     )
     await nursery.start(served.batcher.run)
-    if (older := served.in_first_pass) is not None:
-        open_v1 = partial(LazyEngine, partial(open_engine, older))
-        served.batcher_v1 = Batcher(open_v1, served.limits, replicas or 1, on_batch)
-        await nursery.start(served.batcher_v1.run)
 
 
 async def _follow(follower: AgentFollower) -> None:

@@ -48,9 +48,7 @@ async def _describe_closure(client: Client) -> str | None:
     """None if the network is open. A private one tells a client without a member's key nothing."""
     try:
         await client.chain()
+        members = await client.read(list_members, NoParameters())
     except Invalid:
         return "the node lets no stranger read the network"
-    with suppress(Invalid):  # An old node knows no members.
-        if (await client.read(list_members, NoParameters())).is_private:
-            return "the network is private"
-    return None
+    return "the network is private" if members.is_private else None

@@ -11,16 +11,15 @@ A recipe may come from anybody. Reading one runs no code that it names.
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
-from typing import Annotated, Any, ClassVar, Final, Protocol
+from dataclasses import dataclass
+from typing import Annotated, ClassVar, Final, Protocol
 
 from compute.exact import transformer
 from compute.models.registry import load_part, numbered_family
 from p2p_aios.codec import cbor, schema
-from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Size
-from p2p_aios.errors import Invalid, require
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, PARAMETERS_MAX, ModelSpec
+from p2p_aios.errors import Invalid
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, PARAMETERS_MAX
 
 VERSION: Final = 1
 NAMED_VALUES_MAX: Final = 2 * PARAMETERS_MAX
@@ -95,14 +94,6 @@ def arithmetic_in(documents: Sequence[bytes]) -> int:
     Raises as `decode_recipe`.
     """
     return getattr(decode_recipe(documents[0]), "arithmetic", 1) if documents else 1
-
-
-def downgrade_model(spec: ModelSpec, document: bytes) -> tuple[ModelSpec, bytes]:
-    """Put an untrained transformer and its recipe into version 1 of the exact pass."""
-    recipe: Any = decode_recipe(document)
-    older = encode_recipe(replace(recipe, arithmetic=1))
-    terms = require(spec.recipe, "a transformer has a recipe")
-    return replace(spec, recipe=replace(terms, document=cid_of(older))), older
 
 
 def _require_learning(first: int) -> None:

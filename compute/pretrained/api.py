@@ -47,7 +47,7 @@ from compute.pretrained.room import check_memory, memory_bytes
 from compute.pretrained.sharing import is_in_memory, load_shared
 from compute.pretrained.template import ChatMessage
 from compute.pretrained.text import ROLES, TextCoder
-from compute.pretrained.thoughts import Thinking, ThoughtMarks, has_thought, may_have_mark
+from compute.pretrained.thoughts import Thinking, ThoughtMarks, has_thought
 from compute.pretrained.uses import (
     HEAD_UNUSED,
     check_chats,

@@ -70,11 +70,6 @@ def find_thought_marks(template: ChatTemplate, added: Mapping[int, str]) -> Thou
     return None
 
 
-def may_have_mark(text: str) -> bool:
-    """Whether the text has the mark of a thought of any model."""
-    return any(opening in text or closing in text for opening, closing, _ in _STYLES)
-
-
 def has_thought(message: ChatMessage) -> bool:
     is_tagged = any(tag in message["content"] for tag in THOUGHT_TAGS)
     return message["role"] == "assistant" and (is_tagged or bool(message.get(THOUGHT)))

@@ -24,7 +24,6 @@ from compute.answers.skills import canonical, encode_input
 from compute.engines import DEFAULT_FORMAT
 from compute.export.api import TrainedModel
 from compute.export.manifest import is_model_folder, read_manifest
-from compute.models.recipe import arithmetic_in
 from compute.planning.api import OnWarning, log
 from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
 from compute.sdk.brought_agents import check_brought, open_brought, publish_model
@@ -44,7 +43,7 @@ from p2p_aios.ledger.agents.disputes import check_bonded, disputable_bytes, disp
 from p2p_aios.ledger.agents.queries import AgentView
 from p2p_aios.ledger.agents.records import NAME, Dispute
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_chapter, require_newest
 from p2p_aios.types.agents import AgentListing, RegisterAgent
 from p2p_aios.types.answers import LONG_INPUT_BYTES_MAX
 from p2p_aios.types.model_records import check_name
@@ -92,15 +91,16 @@ async def draft_agent(
     It can also be an ONNX model. For a bond, call `publish_model` before you send the action.
 
     Raises Invalid: `name_malformed`, `base_not_accepted`, `answer_undisputable`, `unknown_model`,
-    and as `find_model`, `fetch_model` and `check_brought`.
+    and as `require_newest`, `find_model`, `fetch_model` and `check_brought`.
     """
     format = None if is_model_folder(model) else recognize_format(model)
-    if format not in (None, DEFAULT_FORMAT):
-        path, opened = Path(model), open_brought(model)
+    opened = None if format in (None, DEFAULT_FORMAT) else open_brought(model)
+    await require_newest(client, "an agent", NAME, "learning")
+    if opened is not None:
+        path = Path(model)
         check_name(name := name or name_after(path.stem if path.is_file() else path.resolve().name))
         brought, listing = await check_brought(client, opened, bond), listing_of(opened, endpoint)
         return RegisterAgent(name, None, None, price, bond, key.public_key, listing, brought)
-    await require_chapter(client, NAME, 1, "an agent")
     record = await find_model(client, model, owner or key.address, on_warning=on_warning)
     channel = channel_in(model)
     own = name_after(Path(model).resolve().name) if is_model_folder(model) else record.name
@@ -111,8 +111,6 @@ async def draft_agent(
     trained = await fetch_model(client, record.number)
     if bond:
         check_disputable(trained, disputable_bytes(await client.params()))
-        if arithmetic_in(trained.family.documents) > 1:
-            await require_chapter(client, "learning", 4, "a bond for this model")
     listing = listing_of(trained, endpoint)
     number = None if channel else record.number
     return RegisterAgent(name, number, channel, price, bond, key.public_key, listing)
@@ -140,8 +138,7 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
     if view.record.spec.public_key != receipt.signed.signer:
         raise Invalid("receipt_forged", f"agent {claim.agent} has not signed this receipt")
     encode_input(receipt.input, LONG_INPUT_BYTES_MAX)  # Large images fit no transaction.
-    if receipt.needs_new_rules:
-        await require_chapter(client, NAME, receipt.chapter_version, "a dispute of this answer")
+    await require_chapter(client, NAME, receipt.chapter_version, "a dispute of this answer")
     if (brought := view.record.spec.brought) is not None:
         return dispute_price(await client.params(), brought), view.record.bond
     model = None

@@ -17,10 +17,9 @@ from compute.answers.api import (
 from compute.answers.skills import TOKENS
 from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.ledger.agents.disputes import disputable_bytes
-from p2p_aios.ledger.agents.records import NAME, AgentRecord
+from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.compute.queries import GetOffers, get_offers
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.types.agents import AgentModel
 from p2p_aios.types.answers import NO_CHAIN
 
@@ -39,9 +38,8 @@ def open_brought(name: str) -> OpenedModel:
 async def check_brought(client: Client, model: OpenedModel, bond: int) -> AgentModel:
     """Describe a model for its entry, if the chain takes it with this bond.
 
-    Raises Invalid: `model_not_accepted`, `answer_undisputable`, and as `require_chapter`.
+    Raises Invalid: `model_not_accepted`, `answer_undisputable`.
     """
-    await require_chapter(client, NAME, 4, "an agent with an ONNX model")
     brought = agent_model(model)
     if bond:
         check_disputable(model, disputable_bytes(await client.params()))

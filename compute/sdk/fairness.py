@@ -33,7 +33,7 @@ from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.pricing import price_of_work
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.adoption import active_versions, read_chapters
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.storage.deals import OnProgress
 from p2p_aios.types.standards import GateLimits, OrderAudit, StandardPublished
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus
@@ -112,8 +112,8 @@ async def publish_standard(
     fee: Amount | None = None,
     timeout_s: float = 30,
 ) -> Standard:
-    """All its rows become public. Raises as `require_chapter` and `Client.send_and_wait`."""
-    await require_chapter(client, NAME, 1, "a standard")
+    """All its rows become public. Raises as `require_newest` and `Client.send_and_wait`."""
+    await require_newest(client, "a standard", NAME)
     await client.blobs.put_missing([draft.rows])
     status = await client.send_and_wait(key, draft.spec, fee=fee, timeout_s=timeout_s)
     return await client.read(queries.get_standard, queries.GetStandard(_number_in(status)))
@@ -153,9 +153,9 @@ async def audit_model(
     Before that, it calls `preview_audit`, so that nobody pays for an audit that cannot count.
     key: a function is called only then. timeout_s: for the order; the chain limits the audit.
 
-    Raises as `require_chapter`, `preview_audit` and `Client.send_and_wait`.
+    Raises as `require_newest`, `preview_audit` and `Client.send_and_wait`.
     """
-    await require_chapter(client, NAME, 1, "an audit")
+    await require_newest(client, "an audit", NAME)
     verdict = await find_verdict(client, model, standard)
     if verdict is None or verdict.status in (AuditStatus.UNFIT, AuditStatus.EXPIRED):
         price = (await preview_audit(client, model, standard)).price

@@ -31,15 +31,8 @@ from compute.answers.api import (
     without_thinking,
 )
 from compute.answers.envelopes import compare_envelope
-from compute.answers.receipts import (
-    ANSWERS_HEADER,
-    ARITHMETIC_HEADER,
-    RECEIPT_BYTES_MAX,
-    AnswerReceipt,
-    parse_receipt,
-)
+from compute.answers.receipts import RECEIPT_BYTES_MAX, AnswerReceipt, parse_receipt
 from compute.answers.skills import PIXELS, PIXELS_BYTES_MAX, TOKENS, Json, canonical, parse_object
-from compute.exact import transformer
 from compute.sdk.vouchers import (
     ANSWER_S_MAX,
     REQUIRED_HEADER,
@@ -53,7 +46,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.outbound import blame_proxy, httpx_options
-from p2p_aios.types.answers import ANSWER_VERSION, Skill
+from p2p_aios.types.answers import Skill
 
 CONNECT_S_MAX: Final = 10
 SILENCE_S_MAX: Final = 86_400
@@ -101,16 +94,14 @@ class HubClient:
         *,
         depth: int = 0,
         bytes_max: int = RECEIPT_BYTES_MAX,
-        answers: int = ANSWER_VERSION,
     ) -> None:
         """depth: for a hub whose agent asks: through how many agents the question has come.
-        bytes_max: of an answer. answers: with 3, AIOS 0.13.1 can check the receipts, and with 4,
-        AIOS 0.14.0.
+        bytes_max: of an answer.
 
         Raises Invalid: `url_malformed`, `token_malformed`; and as `httpx_options`.
         """
         self.url = parse_url(url).removesuffix("/v1")
-        self._bytes_max, self._answers = bytes_max, answers
+        self._bytes_max = bytes_max
         bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
         self._http = httpx.AsyncClient(
             headers={b"accept-encoding": b"identity"}
@@ -255,12 +246,10 @@ class HubClient:
                     if listener is not None:
                         listener(piece)
 
-        headers = headers | _JSON | {ARITHMETIC_HEADER: str(transformer.NEWEST_VERSION)}
-        headers[ANSWERS_HEADER] = str(self._answers)
         wait_s = ANSWER_S_MAX if SIGNATURE_HEADER in headers else SILENCE_S_MAX
         timeout = httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX, read=wait_s)
         async with self._open(
-            "POST", _path_of(name), content=body, headers=headers, timeout=timeout
+            "POST", _path_of(name), content=body, headers=headers | _JSON, timeout=timeout
         ) as response:
             last = await self._read(response, tell if listeners else None)
         result = _parse(last)

@@ -38,16 +38,10 @@ from compute.planning.taskfile import (
 from compute.planning.taskfile import (
     with_request as with_request,
 )
-from compute.sdk.adopted import (
-    adapt_arithmetic,
-    adapt_features,
-    require_features,
-    warn_of_old_rules,
-)
 from compute.sdk.following import CLOSED, closed_rounds, list_rounds
 from compute.sdk.sites import check_task_offered
-from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.codec.cid import matches
+from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.queries import WorkerView
 from p2p_aios.ledger.learning.approvals import TaskSites
@@ -59,7 +53,7 @@ from p2p_aios.ledger.learning.queries import GetRowOffer, RoundView, TaskView, g
 from p2p_aios.ledger.learning.seating import check_contributors, obstacle_of
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import describe_outdated, require_chapter, require_newest
 from p2p_aios.sdk.contracts import name_policies
 from p2p_aios.sdk.inputs import count_test_rows
 from p2p_aios.system.files import open_result
@@ -67,7 +61,7 @@ from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
 from p2p_aios.types.learning_events import TaskFinished
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective, pretrained_of
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective, model_documents, pretrained_of
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.privacy import add_costs, cost_of
 from p2p_aios.types.protection import Protection
@@ -229,7 +223,7 @@ async def load_task(
 
 async def preview_task(client: Client, submitter: Address, draft: TaskDraft) -> TaskPreview:
     """Nothing is sent. Raises as `check_draft`."""
-    task, params = (await check_draft(client, draft)).task, await client.params()
+    task, params = (await check_draft(client, submitter, draft)).task, await client.params()
     offers = [await client.read(get_row_offer, GetRowOffer(id)) for id in task.examiners]
     for_rows = Amount(sum(offer.terms.price for offer in offers))
     examiners = {offer.owner for offer in offers}
@@ -289,16 +283,15 @@ async def submit_task(
 
     Raises as `check_draft`, `check_accepted` and `Client.send_and_wait`.
     """
-    draft = await prepare_task(client, draft, log.warning)
+    draft = await prepare_task(client, key.address, draft)
     await client.blobs.put_missing(draft.uploads)
     return (await client.send_and_wait(key, draft.task, fee=fee, timeout_s=timeout_s)).id
 
 
-async def prepare_task(client: Client, draft: TaskDraft, on_warning: OnWarning) -> TaskDraft:
+async def prepare_task(client: Client, submitter: Address, draft: TaskDraft) -> TaskDraft:
     """Do all that comes before a task is sent. Raises as `check_draft` and `check_accepted`."""
-    draft = await check_draft(client, draft, on_warning)
+    draft = await check_draft(client, submitter, draft)
     check_accepted(draft.task, await share_accepting(client, draft.task))
-    await warn_of_old_rules(client, draft.task, on_warning)
     return draft
 
 
@@ -362,26 +355,47 @@ def plot_task(task: TaskView, rounds: Sequence[RoundView], file_format: str = "p
     return draw_task(title, rounds, file_format, is_regression, task.best_round)
 
 
-async def check_draft(
-    client: Client, draft: TaskDraft, on_warning: OnWarning = log.warning
-) -> TaskDraft:
+async def check_draft(client: Client, submitter: Address, draft: TaskDraft) -> TaskDraft:
     """The draft with its number of test rows, and the preloads of its policies.
 
-    Raises as `check_shard`, `require_chapter`, `check_task_offered` and `name_policies`.
+    Raises Invalid(`worker_unfit`), and as `require_newest`, `check_shard`, `check_task_offered`
+    and `name_policies`.
     """
-    draft = await adapt_features(client, draft, on_warning)
-    draft = await adapt_arithmetic(client, draft, on_warning)
+    await require_newest(client, "a task", "learning")
     task = await count_test_rows(client.blobs, draft.task)
-    if task.purpose or task.table:
-        await require_chapter(client, "learning", 3, "a task with a purpose or a table")
-    if version_of(task) > FIRST_SCHEMA:
-        await require_chapter(client, "learning", 2, "this task")
-    await require_features(client, task.features, draft.uploads)
+    await _refuse_outdated(client, submitter, draft)
     await check_task_offered(client, task, draft.uploads)
     if task.policies is not None and not task.policies.preloads:
         named = await name_policies(client, task.policies.contracts, task.policies.gas)
         task = replace(task, policies=named)
     return replace(draft, task=task)
+
+
+async def _refuse_outdated(client: Client, submitter: Address, draft: TaskDraft) -> None:
+    """Refuse a task that names a worker which is too old for it, or that would seat one."""
+    task, arithmetic = draft.task, await _read_arithmetic(client, draft)
+    outdated = []
+    for worker in await client.workers():
+        obstacle = obstacle_of(worker, submitter, task)
+        is_needed = obstacle == "worker_outdated" and bool(task.contributors)
+        if is_needed or (obstacle is None and worker.arithmetic < arithmetic):
+            outdated.append(format_address(worker.address))
+    if outdated:
+        # Under older rules, not even a new worker can state what it runs.
+        await require_newest(client, "this task", "compute")
+        who = describe_outdated("worker", outdated)
+        raise Invalid("worker_unfit", f"for this task, {who}. Or name only other contributors")
+
+
+async def _read_arithmetic(client: Client, draft: TaskDraft) -> int:
+    """The version of the exact pass that the contributors of a task need."""
+    if pretrained_of(draft.task.model) is None:
+        return 1
+    from compute.models.recipe import arithmetic_in
+
+    recipe = model_documents(draft.task.model)[0]
+    upload = next((blob for blob in draft.uploads if matches(recipe, blob)), None)
+    return arithmetic_in([upload or await client.get_blob(recipe, DOCUMENT_BYTES_MAX)])
 
 
 async def share_accepting(client: Client, task: SubmitTask | ModelRecord) -> Fraction:
@@ -416,7 +430,6 @@ async def find_parent(
     from compute.features.api import decode_features, inputs_of
     from compute.sdk.naming import find_model
 
-    await require_chapter(client, "learning", 2, "start_from")
     record = await find_model(client, name, owner, on_warning=on_warning)
     if record.features is None:
         return record, None

@@ -45,7 +45,6 @@ from compute.export.scoring import score_table
 from compute.features.api import check_features_fit, decode_features, encode_features, read_features
 from compute.features.document import FeaturesDocument
 from compute.planning.api import OnWarning, log
-from compute.sdk.adopted import require_features as require_features
 from compute.sdk.naming import find_model, list_models
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -56,6 +55,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.models import GetModel, check_import, get_model
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.storage import StorageClient
 from p2p_aios.sdk.storage.deals import OnProgress, choose_code, offers_of, own_deal
 from p2p_aios.storage.retention import describe_retention
@@ -184,10 +184,10 @@ async def import_model(
 ) -> ModelRecord:
     """Record the model of a folder, which other tools may have changed. It becomes public.
 
-    Raises as `read_import` and `Client.send_and_wait`.
+    Raises as `read_import`, `require_newest` and `Client.send_and_wait`.
     """
     action, blobs = read_import(Path(folder), name)
-    await require_features(client, action.features, blobs)
+    await require_newest(client, "the record of a model", "learning")
     await client.blobs.put_missing(blobs)
     status = await client.send_and_wait(key, action, fee=fee, timeout_s=timeout_s)
     return await client.read(get_model, GetModel(recorded_by(status).number))

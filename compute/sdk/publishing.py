@@ -18,7 +18,7 @@ from p2p_aios.ledger.compute.trainings.queries import get_training
 from p2p_aios.ledger.learning.models import check_import
 from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.types.model_records import ModelStatement, PublishModel, PublishTraining
 from p2p_aios.units import Address
 
@@ -31,14 +31,14 @@ async def draft_publishing(
     """The action, and the blobs to upload first. Uploads are public, so this checks beforehand.
 
     Raises Invalid: `unknown_study`, `not_submitter`, and as `read_statement`, `check_import` and
-    `require_chapter`.
+    `require_newest`.
     """
     statement, blobs = read_statement(Path(folder))
     check_import((action := PublishModel(name, statement)).as_import)
     if (await client.chain())[0] != read_manifest(Path(folder)).chain:
         why = "the study ran on another chain; `aios model import` records its model without scores"
         raise Invalid("unknown_study", why)
-    await require_chapter(client, "learning", 3, "the model of a study")
+    await require_newest(client, "the model of a study", "learning")
     if (await client.read(get_study, GetStudy(statement.stated.study))).record.submitter != sender:
         raise Invalid("not_submitter", "only its submitter can publish the model of a study")
     return action, blobs
@@ -50,14 +50,14 @@ async def draft_training_record(
     """The same for a training job. The weights come from its last state.
 
     Raises Invalid: `unknown_job`, `not_submitter`, and as `read_fit`, `check_import` and
-    `require_chapter`.
+    `require_newest`.
     """
     folder = Path(folder)
     id = find_training(folder, (await client.chain())[0])
     if id is None:
         why = "this training was not bought on this chain; `aios model import` records its model"
         raise Invalid("unknown_job", why)
-    await require_chapter(client, "learning", 3, "the model of a training")
+    await require_newest(client, "the model of a training", "learning")
     if (await client.read(get_training, GetJob(id))).submitter != sender:
         raise Invalid("not_submitter", "only its submitter can publish the model of a training")
     saved = read_fit(folder)

@@ -13,8 +13,7 @@ import trio
 from compute.answers.skills import canonical
 from compute.export.model import load_model
 from compute.export.tabular import as_tabular, as_trained
-from compute.features.encoding import encode_features
-from compute.features.fallback import fall_back
+from compute.features.encoding import encode_features, stamp_features
 from compute.hub.agents import HubAgent
 from compute.hub.following import open_served_folder
 from compute.models.registry import FAMILIES, numbered_family
@@ -163,7 +162,12 @@ async def test_audits_the_dao_agents_and_disputes_work_with_it(options, kind, tm
         )
 
         # Before version 3 of learning, all say what a program without this family says.
-        first = solo.blobs.put(encode_features(fall_back(model.features)[0]))
+        columns = tuple(
+            replace(column, notation=None) if hasattr(column, "notation") else column
+            for column in model.features.features
+        )
+        plain = stamp_features(replace(model.features, features=columns, decision=None))
+        first = solo.blobs.put(encode_features(plain))
         older = {"features": first, "learning": 2}
         assert finding_of(answer_audit, replace(counting, **older)).unfit == "recipe_too_new"
         with pytest.raises(Invalid, match="recipe_too_new"):

@@ -49,7 +49,7 @@ ALLOWED = {
     "they fetch, allow or wait for a pretrained base, whatever its family": {
         "compute.formats.trained.model": 1,
         "compute.planning.training_job.trials": 1,
-        "compute.sdk.learning": 3,
+        "compute.sdk.learning": 4,
         "compute.studies.scoring.attachment": 1,
         "compute.verify.answers": 1,
         "p2p_aios.cli.learn.submitting": 1,
@@ -65,9 +65,7 @@ ALLOWED = {
     },
     "they provide for version 1 of the exact pass": {
         "compute.planning.defaults": 1,
-        "compute.sdk.adopted": 1,
     },
-    "they provide for earlier versions of the features": {"compute.features.fallback": 1},
     "the start and the steps of dense models under a guarantee": {
         "compute.planning.defaults": 1,
         "compute.planning.public_start": 2,

@@ -103,7 +103,7 @@ def of_version_4(solo, claim):
         (bare, "false", "The steps are not"),
         (bare.to_json() | {"steps": [7]}, "malformed", "`steps`"),
         (signed(solo, claim, rules=3, arithmetic=2), "malformed", "`arithmetic`"),
-        (signed(solo, claim, rules=2, steps=ZERO_HASH), "malformed", "unknown field"),
+        (signed(solo, claim, rules=2, steps=ZERO_HASH), "malformed", "`steps` is missing"),
     ]
 
 

@@ -13,22 +13,13 @@ from tests.hub.serving import hub_in_thread
 from tests.rpc.world import ALICE
 
 
-def test_a_hub_calls_in_the_dialect_unless_its_caller_is_too_old(tmp_path):
+def test_a_hub_calls_in_the_dialect_of_its_model(tmp_path):
     open_dialect(tmp_path, Dialect.QWEN_XML)
     served = open_served_base(str(tmp_path))
     chat = {"messages": [QUESTION], "tools": TOOLS, "max_tokens": 2}
     with hub_in_thread([HubAgent("chat", ALICE, served)]) as url:
-        new, old = (
-            httpx.post(
-                f"{url}/agents/chat",
-                json={"arguments": chat},
-                headers={"aios-arithmetic": "3", "aios-answers": version},
-                timeout=None,
-            ).json()
-            for version in "54"
-        )
-    assert (parse_receipt(new).claim.rules, "tools" in parse_receipt(new).input) == (5, True)
-    assert ("tools_unused" in new, "tools_unused" in old) == (False, True)
-    for receipt in map(parse_receipt, (new, old)):
-        checks = recompute_answer(verify_answer_offline(receipt), receipt)
-        assert (checks.differences, checks.is_recomputed) == ((), True)
+        answer = httpx.post(f"{url}/agents/chat", json={"arguments": chat}, timeout=None).json()
+    receipt = parse_receipt(answer)
+    assert ("tools" in receipt.input, "tools_unused" in answer) == (True, False)
+    checks = recompute_answer(verify_answer_offline(receipt), receipt)
+    assert (checks.differences, checks.is_recomputed) == ((), True)

@@ -37,9 +37,7 @@ def ask_all(url, name, arguments, text, tokens=3, **options):
         "/mcp": rpc | {"method": "tools/call", "params": {"name": name, "arguments": arguments}},
         f"/a2a/{name}": rpc | {"method": "SendMessage", "params": {"message": message}},
     }
-    with httpx.Client(
-        base_url=url, headers={"AIOS-Arithmetic": "2"}, trust_env=False, timeout=120
-    ) as client:
+    with httpx.Client(base_url=url, trust_env=False, timeout=120) as client:
         return [call(client, *request)["body"] for request in requests.items()]
 
 

@@ -82,7 +82,6 @@ async def test_each_protocol_gives_a_true_receipt(hub):
         answers.append((await client.call_tool("abc", {"text": "abba"})).meta["aios/receipt"])
     for receipt in map(parse_receipt, answers):
         assert receipt.output["embedding"] == [2, 2, 0]
-        assert receipt.to_json()["claim"]["version"] == 2  # which older clients read
         checks = recompute_pretrained(verify_answer_offline(receipt), receipt, FILE)
         assert (checks.differences, checks.is_recomputed) == ((), True)
 

@@ -30,7 +30,6 @@ from tests.compute.pretrained.gguf_models import LLAMA, QWEN2, publish, write_gg
 from tests.compute.pretrained.test_hub import hub as hub
 from tests.compute.pretrained.tiny import write_pretrained
 from tests.hub.acting.acted import dictate, open_acting, open_shop
-from tests.hub.acting.acted import results as tool_results
 from tests.hub.serving import hub_in_thread, open_hub
 from tests.hub.test_following import signed_again
 from tests.rpc.world import ALICE
@@ -158,43 +157,16 @@ async def test_each_protocol_gives_a_true_receipt():
 
 
 @pytest.mark.parametrize(("model", "version"), [("later", 4), ("later.gguf", 5)])
-def test_a_later_architecture_gives_true_receipts_to_callers_that_know_it(
-    run, serve, model, version
-):
+def test_a_later_architecture_gives_true_receipts(run, serve, model, version):
     write_pretrained(Path("later"), CONFIGS["qwen35moe"])
     write_decoder(Path("later.gguf"), "qwen35moe", "Q8_0")
     with serve(f"./{model}") as url, httpx.Client(base_url=url, timeout=None) as http:
         receipt = ask(run, url, "later")
-        released = {"aios-arithmetic": "3", "aios-answers": "4"}
-        assert (
-            "update AIOS"
-            in http.post("agents/later", json={"arguments": CHAT}, headers=released).text
-        )
         assert http.post("v1/chat/completions", json=CHAT | {"model": "later"}).status_code == 200
     assert receipt.claim.arithmetic == version
     assert verify(run, receipt, "--recompute", "--model", model)[0] == 0
     older = signed_again(receipt, arithmetic=version - 2)
     assert "cannot run this model" in verify(run, older, "--recompute", "--model", model)[1]
-
-
-def test_an_old_caller_is_refused_only_by_the_gguf_agent(serve):
-    write_pretrained(Path("plain"))
-    with serve(FILE, "./plain") as url, httpx.Client(base_url=url, timeout=None) as http:
-        for headers, plain, is_refused in (
-            ({"aios-arithmetic": "1"}, 1, True),
-            ({"aios-arithmetic": "2"}, 2, True),
-            ({"aios-arithmetic": "2", "aios-answers": "4"}, 2, True),
-            ({"aios-arithmetic": "3", "aios-answers": "3"}, 2, True),
-            ({"aios-arithmetic": "3"}, 2, False),
-            ({}, 1, False),
-        ):
-            usual, answer = (
-                http.post(f"agents/{name}", json={"arguments": CHAT}, headers=headers)
-                for name in ("plain", NAME)
-            )
-            assert parse_receipt(usual.json()).claim.arithmetic == plain
-            assert answer.status_code == (400 if is_refused else 200)
-            assert ("update AIOS" in answer.text) == is_refused
 
 
 async def test_it_calls_a_tool_and_each_step_is_repeated():
@@ -206,17 +178,13 @@ async def test_it_calls_a_tool_and_each_step_is_repeated():
     check_true(receipt)
 
 
-async def test_as_a_tool_it_gives_an_old_caller_no_receipt(monkeypatch):
+async def test_as_a_tool_it_answers_in_its_own_pass(monkeypatch):
     dictate(monkeypatch, inner={"message": "a"})
     outer = open_served_base(str(write_pretrained(Path("plain"), ROOMY)))
     inner = HubAgent("inner", ALICE, open_served_base(FILE))
-    async with (
-        open_acting(outer, ListedTools((ListedAgent("inner"),)), inner) as client,
-        HubClient(client.url, answers=3) as old,
-    ):
+    async with open_acting(outer, ListedTools((ListedAgent("inner"),)), inner) as client:
         (step,) = read_steps((await client.ask("chat", "inner")).receipt)
         assert (step.receipt.claim.arithmetic, step.answer.claim.arithmetic) == (2, 3)
-        assert "update AIOS" in (await tool_results(old, "inner"))[0]
 
 
 async def test_a_question_may_be_longer_than_a_dispute(monkeypatch):

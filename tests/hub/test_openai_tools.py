@@ -170,9 +170,7 @@ def test_an_answer_says_that_tools_were_dropped(client, model, offer):
         assert find_changes(parse_receipt(answer.to_dict())) == ()
 
 
-def test_older_versions_drop_tools_and_refuse_the_rest(client):
-    old = client.chat.completions.create(**CHAT, tools=[GO], extra_headers={"AIOS-Arithmetic": "1"})
-    assert "not used" in old.tools_unused
+def test_older_versions_drop_tools_and_refuse_the_rest():
     assert chat_arguments(CHAT | {"tools": [GO]}, version=2) == {"messages": chat("a")}
     for more in (
         {"tools": [GO], "tool_choice": "required"},

@@ -7,7 +7,6 @@ import pytest
 
 from compute.answers.engine import Engine
 from compute.answers.skills import ReadQuestion, canonical
-from compute.answers.versions import oldest_question
 from compute.pretrained.api import Thinking
 from compute.sdk.pretrained import Assistant, ChatAnswer, TokenSampling
 from p2p_aios.errors import Invalid
@@ -93,9 +92,7 @@ def test_a_thought_is_switched_bounded_and_parted(skills, template, arguments, e
     engine, asked = Engine(skill.pretrained.base), ModelQuestion(Skill.CHAT, canonical(read))
     output = engine.answer(asked := replace(asked, version=5)).output
     assert parts(output) == expected
-    oldest = oldest_question(asked, read, output, True, skill)
-    assert (oldest.version, engine.answer(oldest).output) == (version, output)
-    assert skill.differs_in_5(read) == (version == 5)
+    assert engine.answer(replace(asked, version=version)).output == output
     if "logprobs" in arguments:
         assert "".join(own["token"] for own in output["logprobs"]) == "Hm</think>\ntr"
         assert output["reasoning_tokens"] == 4
@@ -159,7 +156,6 @@ def test_a_model_without_marks_passes_over_thinking(tmp_path):
     messages = chat("?", "4", "?")
     given = {"messages": [messages[0], messages[1] | {"reasoning_content": "Hm"}, messages[2]]}
     assert skill.read(given | ON) == skill.read({"messages": messages})
-    assert not skill.differs_in_5(given | ON)
     for wrong in ({"enable_thinking": "no"}, {"reasoning_budget_tokens": -2}):
         with pytest.raises(Invalid, match="question_malformed"):
             skill.read(given | wrong)

@@ -15,19 +15,16 @@ from compute.hub.acting.file import ListedAgent, ListedTools, read_tools
 from compute.hub.agents import HubAgent
 from compute.hub.following import open_served_base
 from compute.pretrained.bases import find_base
-from compute.sdk.agents import HubClient, quote_dispute, recompute_answer, verify_answer_offline
+from compute.sdk.agents import HubClient, recompute_answer, verify_answer_offline
 from compute.verify.answers import repeat_answer
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.types.answers import RepeatAnswer, Skill
 from p2p_aios.types.pretrained import AllowedBases
-from p2p_aios.units import AIOS
 from tests.compute.pretrained.tuning import chat
 from tests.hub.acting.acted import open_acting
-from tests.hub.chain import CHAPTERS, open_chain
-from tests.hub.serving import ROW, agents_of, hub_in_thread, open_hub
-from tests.hub.test_following import signed_again
+from tests.hub.serving import agents_of, hub_in_thread, open_hub
 from tests.hub.thinkers import ALWAYS, SWITCHED, write_thinker
 from tests.rpc.world import ALICE
 
@@ -126,20 +123,15 @@ def test_the_library_of_openai_assembles_streams_with_thoughts(thinkers):
     assert differences(response.to_dict()) == ()
 
 
-async def test_a_caller_gets_only_what_it_can_check(thinkers):
+async def test_a_caller_gets_the_thought_apart_from_the_text(thinkers):
     history = chat("?", "4", "?")
     history[1] |= {"reasoning_content": "Hm"}
     async with open_hub(agents_of(thinkers)) as url:
         async with HubClient(url) as hub:
             told = {"on_text": (texts := []).append, "on_thought": (thoughts := []).append}
             reply = await hub.ask("always", arguments={"messages": history}, **told)
-        async with HubClient(url, answers=4) as hub:
-            older = await hub.ask("always", arguments={"messages": history, "top_k": 0})
-            with pytest.raises(Invalid, match=r"`top_k`; update AIOS"):
-                await hub.ask("always", "?", {"top_k": 1})
         bare = await post(url, "/agents/always", {"message": "?", "arguments": {"top_k": 1}})
     assert ("".join(thoughts), "".join(texts), reply.receipt.claim.rules) == ("Hm", "true", 5)
-    assert (older.output["text"], older.receipt.claim.rules) == ("Hm</think>\ntrue", 2)
     assert bare["output"]["reasoning_content"] == "Hm"
 
 
@@ -164,7 +156,7 @@ async def test_samplers_stand_in_the_receipt_and_a_validator_repeats_them(models
             agent.ask = lambda _, __, *rest, inputs=inputs: honest(Skill.CHAT, inputs, *rest)
             with pytest.raises(AiosError, match="another question"):
                 await hub.ask("assistant", "a", drawn | asked)
-    assert (plain.receipt.claim.rules, receipt.chapter_version) == (1, 5)
+    assert not plain.receipt.input.keys() & idle.keys()
     assert receipt.input.items() >= (SAMPLERS | {"logit_bias": [[7, False], ["ab", 2]]}).items()
     assert receipt.output != plain.output
     assert completion["choices"][0]["text"] == "zzz"
@@ -179,24 +171,6 @@ async def test_samplers_stand_in_the_receipt_and_a_validator_repeats_them(models
         assert (
             repeat_answer(sent, [*blobs, *model.family.documents]).answer.finding.output == finding
         )
-
-
-async def test_with_a_bond_thoughts_and_samplers_wait_for_version_5(thinkers):
-    released = (replace(own, version=4) if own.chapter == "agents" else own for own in CHAPTERS)
-    async with open_chain(tuple(released)) as chain:
-        agent = await chain.register(bond=AIOS)
-        chatting = replace(agent, name="chat", served=replace(thinkers["chat"]))
-        async with open_hub([agent, chatting]) as url, HubClient(url) as hub:
-            receipt = (await hub.ask("plans", arguments=ROW)).receipt
-            hinted = await post(url, "/v1/chat/completions", ASKED | {"reasoning_effort": "low"})
-            with pytest.raises(Invalid, match=r"answer_undisputable.*`min_p`.*version 5"):
-                await hub.ask("chat", "a", {"min_p": 0.1})
-        with pytest.raises(Invalid, match="version 5 of agents"):
-            await quote_dispute(chain.client, signed_again(receipt, rules=5))
-    assert (hinted["choices"][0]["message"]["content"], hinted["receipt"]["claim"]["version"]) == (
-        "true",
-        3,
-    )
 
 
 async def test_an_agent_thinks_in_each_step_if_its_file_says_so(thinkers, models, tmp_path):

@@ -36,9 +36,7 @@ def test_each_protocol_says_that_a_schema_is_narrowed(url):
     ]
     for answer in (native, mcp, a2a, *answers):
         assert Narrowing.INTEGER in json.dumps(answer)
-        assert compare_envelope(receipt := parse_receipt(answer), {})[0] == ()
-        # A caller with the headers of 0.13.1 gets a receipt that it can read.
-        assert receipt.claim.rules == (4 if answer in answers else 3)
+        assert compare_envelope(parse_receipt(answer), {})[0] == ()
 
 
 @pytest.mark.parametrize(

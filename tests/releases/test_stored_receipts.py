@@ -26,10 +26,11 @@ ROUTES = {
 FREE = re.compile(
     r"/(created|created_at|completed_at|messageId|protected|serverInfo/version"
     r"|description|instructions|error/message"
-    r"|signature|claim/output|claim/version|store)$"
+    r"|signature|claim/output|claim/version|claim/steps|store)$"
 )
 """Places where only the type must stay: what differs between two hubs, sentences for people,
-what changes in a receipt if the output gains a field, and whether the hub has kept a response."""
+what changes in a receipt with its version or a further field of the output, and whether the hub
+has kept a response."""
 DRAWN_ID = re.compile(r"(chatcmpl-|embd-|resp_|msg_|rerank-|call_|fc_)[0-9a-f]+")
 REFUSAL = re.compile(r"([a-z]+(?:_[a-z]+)+): .*")
 

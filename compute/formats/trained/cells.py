@@ -12,7 +12,6 @@ from compute.features.api import (
     NO_LEVEL,
     TableColumns,
     check_literal,
-    fall_back,
     number_levels,
     read_unscaled,
     read_values,
@@ -26,9 +25,9 @@ from compute.features.document import (
     Feature,
     FeaturesDocument,
     NumberFeature,
+    TokenFeature,
     VectorFeature,
 )
-from p2p_aios.errors import require
 from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.notations import TEXT, Notation, matches
@@ -52,7 +51,7 @@ def find_inputs(document: FeaturesDocument, header: pa.Table) -> list[tuple[str,
 
 
 def features_for_workers(document: FeaturesDocument) -> FeaturesDocument:
-    """Make a document of version 1 or 2 with the same outputs: workers read no later one.
+    """Make a document of version 1 or 2 with the same outputs. Stored batches name its CID.
 
     Literal levels are named by their places, as `SentColumn.encode` sends them. Types concern only
     the buyer, who sends durations as seconds.
@@ -68,8 +67,10 @@ def features_for_workers(document: FeaturesDocument) -> FeaturesDocument:
         if isinstance(use, CategoryFeature) and use.is_literal:
             names = tuple(map(_name_level, range(len(use.categories))))
             features[place] = CategoryFeature(use.name, names, use.marks_missing)
+        elif isinstance(use, TokenFeature) and use.layout:
+            features[place] = replace(use, layout=replace(use.layout, is_verbatim=None))
     plain = replace(document, label=label, features=tuple(features), fairness=None, decision=None)
-    return require(fall_back(plain, 2), "no level is literal")[0]
+    return stamp_features(plain)
 
 
 def _name_level(place: int) -> str:

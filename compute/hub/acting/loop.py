@@ -26,8 +26,6 @@ class ToolLoop:
     knows_tools: bool
     """Whether the model can choose between a call and an answer. If not, it calls once."""
     depth: int
-    answers: int
-    """The newest version of answers that the caller can check."""
     on_piece: OnPiece | None
     on_thought: OnPiece | None
     steps: list[ToolStep] = field(default_factory=list)
@@ -39,7 +37,7 @@ class ToolLoop:
         chat = chat | {"tools": await self.toolbox.offer(), "parallel_tool_calls": False}
         receipt = await self._ask(chat, "auto" if self.knows_tools else "required")
         while "tool_calls" in receipt.output:
-            self.steps.append(await self.toolbox.run(receipt, self.depth, until_s, self.answers))
+            self.steps.append(await self.toolbox.run(receipt, self.depth, until_s))
             has_room = len(self.steps) < limits.steps and trio.current_time() < until_s
             try:
                 receipt = await self._ask(chat, "auto" if self.knows_tools and has_room else "none")

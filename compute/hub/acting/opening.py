@@ -12,7 +12,7 @@ from compute.hub.acting.peers import AgentAtUrl, AgentOfHub
 from compute.hub.acting.servers import START_S_MAX, ServerAtUrl, ServerProcess, ServerTools
 from compute.hub.acting.sources import ToolSource
 from compute.hub.acting.toolbox import Toolbox
-from compute.hub.agents import TOOLS_VERSION, HubAgent
+from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.names import quoted
@@ -42,13 +42,6 @@ async def open_toolboxes(hub: Hub, tools: Mapping[str, ListedTools], nursery: tr
         if (listed.enable_thinking or listed.reasoning_budget_tokens) and not chat.can_think:
             why = f"{agent.name} cannot think: its chat template and its tokens mark no thoughts"
             raise Invalid("tools_malformed", why)
-        if agent.is_held_back:
-            log.warning(
-                "%s has a bond and tools, so it refuses chats until its chain adopts version %d "
-                "of `agents`",
-                agent.name,
-                TOOLS_VERSION,
-            )
         agent.toolbox = await _open_toolbox(hub, agent, listed, nursery)
 
 

@@ -26,9 +26,9 @@ class AgentOfHub:
     async def list_tools(self) -> list[SourcedTool]:
         return [_as_tool(self.hub.agent(self.listed.name).describe(), self.listed)[1]]
 
-    async def call(self, name: str, arguments: Json, depth: int, answers: int) -> AnswerReceipt:
+    async def call(self, name: str, arguments: Json, depth: int) -> AnswerReceipt:
         agent = self.hub.agent(name)
-        payment = CallPayment(depth=depth, is_covered=True, answers=answers)
+        payment = CallPayment(depth=depth, is_covered=True)
         skill = agent.skill().skill
         with _stating_faults():
             (answer,) = await self.hub.ask(agent, skill, [question_for(skill, arguments)], payment)
@@ -53,12 +53,10 @@ class AgentAtUrl:
             raise ToolFailure("its hub describes the agent wrongly") from None
         return [tool]
 
-    async def call(self, name: str, arguments: Json, depth: int, answers: int) -> AnswerReceipt:
+    async def call(self, name: str, arguments: Json, depth: int) -> AnswerReceipt:
         question = question_for(self._skill, arguments)
         with _stating_faults():
-            client = HubClient(
-                self.url, self.listed.key, depth=depth, bytes_max=REPLY_BYTES_MAX, answers=answers
-            )
+            client = HubClient(self.url, self.listed.key, depth=depth, bytes_max=REPLY_BYTES_MAX)
             async with client:
                 return (await client.ask(name, arguments=question)).receipt
 

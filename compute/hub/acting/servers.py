@@ -55,7 +55,7 @@ class ServerTools:
             raise Invalid("tools_malformed", f"the server has no tool {listed(absent)}")
         return [tools[name] for name in self.only or tools]
 
-    async def call(self, name: str, arguments: Json, depth: int, _answers: int) -> str:
+    async def call(self, name: str, arguments: Json, depth: int) -> str:
         meta: Any = {DEPTH_KEY: depth}
         async with self.connect() as client:
             result = await client.call_tool(name, arguments, meta=meta)

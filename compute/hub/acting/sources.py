@@ -28,9 +28,5 @@ class ToolSource(Protocol):
     async def list_tools(self) -> list[SourcedTool]:
         """Raises Invalid(`tools_malformed`) if it lacks what the operator has listed."""
 
-    async def call(
-        self, name: str, arguments: Json, depth: int, answers: int, /
-    ) -> str | AnswerReceipt:
-        """depth: how many agents lie between the first caller and this tool.
-        answers: the newest version of answers that this caller can check.
-        """
+    async def call(self, name: str, arguments: Json, depth: int, /) -> str | AnswerReceipt:
+        """depth: how many agents lie between the first caller and this tool."""

@@ -82,15 +82,12 @@ class Toolbox:
         }
         return chat | {name: value for name, value in thinking.items() if chat.get(name) is None}
 
-    async def run(self, call: AnswerReceipt, depth: int, until_s: float, answers: int) -> ToolStep:
-        """call: the model's answer that calls a tool. depth: that of this agent.
-
-        answers: the newest version in which another agent may answer.
-        """
+    async def run(self, call: AnswerReceipt, depth: int, until_s: float) -> ToolStep:
+        """call: the model's answer that calls a tool. depth: that of this agent."""
         try:
             with trio.fail_at(min(until_s, trio.current_time() + self.limits.tool_seconds)):
                 await trio.lowlevel.checkpoint()
-                step = await self._call(ToolStep(call, ""), depth, answers)
+                step = await self._call(ToolStep(call, ""), depth)
         except trio.TooSlowError:
             return failed_step(call, "the tool has not answered in time")
         except (ToolFailure, Invalid) as fault:
@@ -100,11 +97,11 @@ class Toolbox:
             return failed_step(call, f"the result has {size:,} bytes; at most {most:,} are allowed")
         return step
 
-    async def _call(self, step: ToolStep, depth: int, answers: int) -> ToolStep:
+    async def _call(self, step: ToolStep, depth: int) -> ToolStep:
         if depth >= DEPTH_MAX:
             raise ToolFailure("too many agents have asked each other, so the tool was not called")
         arguments = parse_object(step.arguments, "the arguments")
-        reply = await self._routes[step.tool].call(step.tool, arguments, depth + 1, answers)
+        reply = await self._routes[step.tool].call(step.tool, arguments, depth + 1)
         if isinstance(reply, str):
             return replace(step, result=self._hide(reply))
         answer = replace(reply, proofs=None)

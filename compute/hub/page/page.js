@@ -13,8 +13,7 @@ function make(tag, attributes = {}, ...children) {
 }
 
 async function call(path, body) {
-  const versions = { "aios-arithmetic": "5", "aios-answers": "5" };
-  const headers = { ...versions, ...(apiKey ? { authorization: `Bearer ${apiKey}` } : {}) };
+  const headers = apiKey ? { authorization: `Bearer ${apiKey}` } : {};
   const sent = body ? { method: "POST", body: JSON.stringify(body) } : {};
   const response = await fetch(path, { headers, ...sent });
   if (response.ok) return response;

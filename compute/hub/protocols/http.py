@@ -13,7 +13,6 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from compute.answers.receipts import ANSWERS_HEADER, ARITHMETIC_HEADER
 from compute.answers.skills import Json, parse_object
 from compute.hub.agents import CallPayment, HubAnswer
 from compute.hub.hub import Hub
@@ -59,13 +58,6 @@ class HubCall:
         self.request, self._send = request, send
         header = request.headers.get(vouchers.SIGNATURE_HEADER)
         self.payment = CallPayment(None if header is None else vouchers.decode_header(header))
-        if request.headers.get(ARITHMETIC_HEADER) == "1":
-            self.payment.arithmetic = 1
-        self.payment.takes_gguf = request.headers.get(ARITHMETIC_HEADER) not in ("1", "2")
-        # A caller that checks receipts as 0.13.1 does names only the exact pass.
-        implied = None if self.payment.takes_gguf else "3"
-        if (answers := request.headers.get(ANSWERS_HEADER, implied)) in ("3", "4"):
-            self.payment.answers = int(answers)
         request.scope["aios.payment"] = self.payment
         self.id, self.caller = secrets.token_hex(16), HubCaller()
         self.body_bytes_max = BODY_BYTES_MAX

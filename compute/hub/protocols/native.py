@@ -9,16 +9,7 @@ import trio
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 from starlette.routing import Route
 
-from compute.answers.api import (
-    DEPTH_HEADER,
-    THOUGHT,
-    WRITING,
-    has_results,
-    in_version_4,
-    read_depth,
-    tools,
-)
-from compute.answers.receipts import ARITHMETIC_HEADER
+from compute.answers.api import DEPTH_HEADER, THOUGHT, read_depth
 from compute.answers.skills import Json, ModelSkill, check_names, malformed
 from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
@@ -57,9 +48,6 @@ async def _ask(hub: Hub, call: HubCall) -> Json | None:
     agent, body = _agent_of(hub, call), await call.read()
     skill, arguments = _read_question(agent, body)
     call.payment.depth = read_depth(call.request.headers.get(DEPTH_HEADER))
-    if ARITHMETIC_HEADER not in call.request.headers and not _is_new(agent, skill, arguments):
-        # The clients of 0.13.0 ask here, and refuse an answer whose receipt they cannot read.
-        call.payment.arithmetic = 1
 
     async def tell(piece: str) -> None:
         await call.emit({"piece": piece})
@@ -75,14 +63,6 @@ async def _ask(hub: Hub, call: HubCall) -> Json | None:
         return result
     await call.emit(result)
     return None
-
-
-def _is_new(agent: HubAgent, skill: ModelSkill, arguments: Json) -> bool:
-    """Whether no client of 0.13.0 can have asked this."""
-    has_tools = agent.toolbox or has_results(arguments) or arguments.keys() & tools.ADDED_ARGUMENTS
-    if skill.skill is Skill.CHAT and has_tools:
-        return True
-    return skill.skill in WRITING and in_version_4(arguments) != arguments
 
 
 def _agent_of(hub: Hub, call: HubCall) -> HubAgent:

@@ -97,7 +97,7 @@ def publish(
     aios fairness publish audit.csv --name census --label income --group sex --parity-gap 0.08
     """
     from compute.sdk.fairness import draft_standard, publish_standard
-    from p2p_aios.sdk.chapters import require_chapter
+    from p2p_aios.sdk.chapters import require_newest
 
     if deviation is not None and parse_limit(deviation, "--f-per-row") is None:
         raise typer.BadParameter("without --f-per-row, a model that selects nobody would pass")
@@ -122,7 +122,7 @@ def publish(
 
     async def send(client: "Client") -> None:
         if signing.no_wait:
-            await require_chapter(client, "fairness", 1, "a standard")
+            await require_newest(client, "a standard", "fairness")
             emit_fields({"id": (await deliver(client, key, draft.spec, fee, [draft.rows])).hex()})
             return
         published = await publish_standard(client, key, draft, fee=fee, timeout_s=signing.timeout_s)

@@ -2,13 +2,11 @@
 
 import time
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from compute.export.descriptions import refusal_text, short_address
 from p2p_aios.cli.shell.names import named
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import Invalid
 from p2p_aios.ledger.api import APPROVAL_DAYS, NoParameters, TaskSites, list_members
 from p2p_aios.units import Address
 
@@ -18,9 +16,7 @@ if TYPE_CHECKING:
 
 async def ask_private(client: "Client") -> bool:
     """In a private network, coins are not shown."""
-    with suppress(Invalid):  # An old node knows no members.
-        return (await client.read(list_members, NoParameters())).is_private
-    return False
+    return (await client.read(list_members, NoParameters())).is_private
 
 
 def site_name(address: Address) -> str:

@@ -99,10 +99,10 @@ def submit_task(
         from compute.export.api import check_place
 
         check_place(save)
-    draft = ask(lambda client: prepare_task(client, written, tell))
+    submitter = signing.address
+    draft = ask(lambda client: prepare_task(client, submitter, written))
     is_private = ask(ask_private)
     if not current().is_json:
-        submitter = signing.address
         if not draft.task.examiners:
             tell_trust(draft.task, is_private)
         _tell_terms(

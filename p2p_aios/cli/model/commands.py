@@ -321,13 +321,14 @@ def import_folder(
     \b
     aios model import model --name income
     """
-    from compute.sdk.models import read_import, require_features
+    from compute.sdk.models import read_import
+    from p2p_aios.sdk.chapters import require_newest
 
     action, blobs = read_import(folder, name)
     key = signing.unlock()
 
     async def send(client: "Client") -> None:
-        await require_features(client, action.features, blobs)
+        await require_newest(client, "the record of a model", "learning")
         await _tell_record(client, await deliver(client, key, action, signing.fee, blobs), signing)
 
     ask(send)

@@ -39,8 +39,11 @@ const CLAIM = {
   height: whole(0),
   is_ai_generated: (mark) => typeof mark === "boolean",
 };
-const CLAIM_2 = { ...CLAIM, embedding: optional(isObject), base: optional(isObject) };
-const CLAIM_4 = { ...CLAIM_2, arithmetic: omissible(whole(1, 1)), steps: omissible(optional(hex(32))) };
+/** A claim may have the fields of later versions, with their defaults. */
+const UNUSED = omissible((value) => value === null);
+const CLAIM_1 = { ...CLAIM, embedding: UNUSED, base: UNUSED, arithmetic: omissible(whole(1, 1)), steps: UNUSED };
+const CLAIM_2 = { ...CLAIM_1, embedding: optional(isObject), base: optional(isObject) };
+const CLAIM_4 = { ...CLAIM_2, steps: omissible(optional(hex(32))) };
 const BROUGHT = { name: (name) => name === "", id: hex(32), parameters: whole(0, 0) };
 const RULE = { pooling: CLAIM.skill, tokens: whole(2, 1 << 20), normalizes: CLAIM.is_ai_generated };
 
@@ -61,7 +64,7 @@ export function readReceipt(shapes, text) {
     if (isWrapped && !value.receipt) throw new UncheckableReceipt("It has a list of receipts. Give one of them, or check all with “aios verify answer”.");
     if (whole(VERSION + 1)(receipt.claim.version)) throw new UncheckableReceipt("A newer AIOS has made it.");
     checkFields(receipt, RECEIPT);
-    checkFields(receipt.claim, { 1: CLAIM, 2: CLAIM_2 }[receipt.claim.version] ?? CLAIM_4);
+    checkFields(receipt.claim, { 1: CLAIM_1, 2: CLAIM_2 }[receipt.claim.version] ?? CLAIM_4);
     if (receipt.claim.embedding) checkFields(receipt.claim.embedding, RULE);
     if (receipt.claim.base) checkFields(receipt.claim.base, BROUGHT);
     else if (receipt.claim.model === null && receipt.claim.task === null) throw new Error("it names neither a model nor a task");

@@ -20,7 +20,7 @@ from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.ledger.contracts import queries
 from p2p_aios.ledger.contracts.queries import NOBODY, CallOutcome, SimulateCall, SimulateDeploy
 from p2p_aios.ledger.contracts.records import NAME, ContractRecord
-from p2p_aios.sdk.chapters import follows_chapter, require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.abi import Abi, AbiFields, AbiMethod, decode_fields, read_abi
 from p2p_aios.sdk.transactions import explain_failure
@@ -253,9 +253,9 @@ async def prepare_deployment(
     value: int = 0,
     gas: int | None = None,
 ) -> DeployContract:
-    """Raises Invalid: as `vm.loading.check`, `require_chapter` and `Contract.prepare`."""
+    """Raises Invalid: as `vm.loading.check`, `require_newest` and `Contract.prepare`."""
     data = init_method(wasm).encode(arguments)
-    await require_chapter(client, NAME, 1, "a contract")
+    await require_newest(client, "a contract", NAME)
     asked = SimulateDeploy(wasm, data, deployer, Amount(value))
     outcome = await client.read(queries.simulate_deploy, asked)
     if outcome.failure is not None and gas is None:
@@ -288,24 +288,25 @@ async def name_policies(client: Client, contracts: Sequence[Address], gas: int =
     """The value for `SubmitTask.policies`.
 
     gas: for all together. Default: POLICY_GAS for each. Raises Invalid: `unknown_contract`,
-    `method_missing`, `task_malformed`.
+    `method_missing`, `task_malformed`, and as `require_newest`.
     """
     if not 0 < len(contracts) <= POLICIES_MAX:
         raise Invalid("task_malformed", f"a task can name 1 to {POLICIES_MAX} policies")
+    await require_newest(client, "a task with policies", NAME)
     opened = [await open_contract(client, address) for address in dict.fromkeys(contracts)]
     for contract in opened:
         if not {ALLOW_TASK, ALLOW_MODEL} & {*loading.check(contract.wasm).methods}:
             why = f"{format_address(contract.address)} is no policy: it has neither `{ALLOW_TASK}`"
             raise Invalid("method_missing", f"{why} nor `{ALLOW_MODEL}`")
-    preloads = [await _preload_of(client, contract) for contract in opened]
+    preloads = map(_preload_of, opened)
     addresses = tuple(contract.address for contract in opened)
     return Policies(addresses, gas or POLICY_GAS * len(addresses), tuple(dict.fromkeys(preloads)))
 
 
-async def _preload_of(client: Client, contract: Contract) -> Preload:
+def _preload_of(contract: Contract) -> Preload:
     """At today's price, which may be higher than the one in its record."""
     gas, full_gas = contract.record.load_gas, loading.check(contract.wasm).full_load_gas
-    if full_gas > gas and await follows_chapter(client, NAME, 2):
+    if full_gas > gas:
         gas = min(full_gas, LOAD_GAS_MAX)
     return Preload(contract.record.code, weight_of_gas(gas))
 

@@ -17,7 +17,7 @@ from p2p_aios.ledger.governance.lifecycle import ProposalState, check_reached
 from p2p_aios.ledger.governance.queries import ProposalTrial, ProposalView
 from p2p_aios.ledger.governance.records import NAME, PollVote
 from p2p_aios.progress import describe_duration
-from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.chapters import require_newest
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.contracts.client import with_spare
 from p2p_aios.sdk.transactions import explain_failure
@@ -47,11 +47,11 @@ def _ignore(_what: str, _share: float) -> None:
 async def try_changes(client: Client, changes: Sequence[ProposedChange]) -> ProposalTrial:
     """What these changes would do now. Nothing is sent.
 
-    Raises Invalid: `proposal_malformed`, why they would fail, and as `require_chapter`.
+    Raises Invalid: `proposal_malformed`, why they would fail, and as `require_newest`.
     """
     if not 1 <= len(changes) <= CHANGES_MAX:
         raise Invalid("proposal_malformed", f"a proposal has 1 to {CHANGES_MAX} changes")
-    await require_chapter(client, NAME, 1, "a proposal")
+    await require_newest(client, "a proposal", NAME)
     trial = await client.read(queries.try_proposal, queries.TryChanges(tuple(changes)))
     if (refusal := trial.refusal) is None:
         return trial

@@ -19,7 +19,6 @@ from compute.planning.request import TaskRequest
 from compute.planning.steps import fit_sample, plan_request
 from compute.planning.training_job import plan_training
 from compute.planning.wishes import TaskWishes
-from compute.sdk.adopted import adapt_features, require_features
 from compute.sdk.learning import draft_task
 from compute.sdk.trainings import FitOptions, open_training
 from p2p_aios import jobs
@@ -27,7 +26,6 @@ from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import PYTHON
 from tests.compute.contributor.test_own_rows import hold
-from tests.compute.verify.test_version_3 import open_learning
 from tests.live.aios_here import AiosHere
 
 HERE = {"local": True, "quiet": True}
@@ -232,19 +230,8 @@ async def test_a_privacy_account_is_found_by_the_stored_integers(folder):
     assert frozenset() < name_rows(former) <= (await hold(folder / "site.parquet")).names
 
 
-async def test_an_older_chain_gets_no_zones_and_refuses_durations():
-    wishes, warnings = TaskWishes(protection="none"), []
-    zoned, waits = (
-        draft_task(pa.table(it), "y", wishes, test=pa.table(it)) for it in (ZONED, WAITS)
-    )
-    async with open_learning(5) as client:
-        zoned = await adapt_features(client, zoned, warnings.append)
-        assert await adapt_features(client, waits, pytest.fail) == waits
-        with pytest.raises(Invalid, match="needs version 6 of learning"):
-            await require_features(client, waits.task.features, waits.uploads)
-    (blob,) = (blob for blob in zoned.uploads if matches(zoned.task.features, blob))
-    assert decode_features(blob, learning=5).version == 1
-    assert "time zone of 'at'" in warnings[0]
+def test_validators_read_durations_from_version_6_of_learning():
+    waits = draft_task(pa.table(WAITS), "y", TaskWishes(protection="none"), test=pa.table(WAITS))
     (blob,) = (blob for blob in waits.uploads if matches(waits.task.features, blob))
     assert decode_features(blob, learning=6).version == 4
     with pytest.raises(Invalid, match="features_too_new"):

@@ -17,16 +17,12 @@ from compute.features.encoding import (
 from compute.features.notation import read_values
 from compute.features.transform import inputs_of, transform, transform_labelled
 from compute.planning.wishes import TaskWishes
-from compute.sdk.learning import NO_WISHES, check_draft, draft_task
 from p2p_aios.errors import Invalid
-from p2p_aios.sdk import Client
 from p2p_aios.tables.reader import load_table, read_table
 from testnet.trials.preparation import prepare_training
 from testnet.trials.request import TrainingRequest
 from tests.compute.features.samples import fit_features
 from tests.releases.trained.readers import read_case
-from tests.rpc.serving import serving
-from tests.rpc.world import GENESIS, VALIDATOR, open_solo
 
 AMOUNTS = [250.5 * n - 1002 for n in range(30)]
 DAYS = [datetime(2021, 1, 5) + timedelta(days=11 * n, hours=n, minutes=4) for n in range(30)]
@@ -131,26 +127,6 @@ def test_an_empty_line_of_the_only_column_gets_a_prediction(tmp_path):
         2,
         None,
     ]
-
-
-async def test_an_older_chain_gets_version_1_if_that_reads_the_sample(tmp_path, caplog):
-    def draft(cells, wishes=NO_WISHES):
-        return draft_task(file := write(tmp_path / "t.csv", cells), "y", wishes, test=file)
-
-    editions = (replace(e, version=2) if e.chapter == "learning" else e for e in GENESIS.chapters)
-    async with (
-        open_solo(replace(GENESIS, chapters=tuple(editions)), VALIDATOR) as solo,
-        serving(backend=solo) as served,
-        Client(served.url) as client,
-    ):
-        older, plain = await check_draft(client, draft(COLUMNS[3][0])), draft(AMOUNTS)
-        assert (older.task.features, older.uploads) == (plain.task.features, plain.uploads)
-        assert caplog.text.count("lack the notation of 'c'") == 1
-        grouped = TaskWishes(groups=("c:0",), kinds={"c": "number"}, positive="a")
-        await check_draft(client, draft(AMOUNTS, grouped))
-        for cells in (COLUMNS[0][0], dates("%Y%m%d")[0]):
-            with pytest.raises(Invalid, match="version 3 of learning"):
-                await check_draft(client, draft(cells))
 
 
 def test_only_a_document_that_needs_it_has_version_2():

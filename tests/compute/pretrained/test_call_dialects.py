@@ -9,10 +9,8 @@ import numpy as np
 import pytest
 
 from compute.answers.tools import are_unused
-from compute.answers.versions import oldest_question
 from compute.pretrained.api import Dialect
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import ModelQuestion, Skill
 from tests.compute.pretrained.dialect_models import TEMPLATES, open_dialect
 from tests.compute.pretrained.test_tool_prompts import prompt, two_calls
 from tests.compute.pretrained.tiny import END
@@ -224,20 +222,11 @@ def test_tools_arguments_and_results_stay_text(chats, dialect):
 
 @each
 def test_version_4_keeps_its_answers(chats, dialect):
-    skill, older = chats[dialect], copy(chats[dialect])
+    older = copy(chats[dialect])
     older.version, given = 4, {"messages": [QUESTION], "tools": TOOLS}
     assert are_unused(given, older.read(given))
     assert "Answer with a call of one" in prompt(older, tools=TOOLS, tool_choice="required")
     assert "I will call now" in prompt(older, messages=two_calls())
-    question, output = (
-        ModelQuestion(Skill.CHAT, b"{}", 0, version=5),
-        {"input_tokens": 1, "output_tokens": 1},
-    )
-    versions = [
-        oldest_question(question, skill.read(chat), output, True, skill).version
-        for chat in (given, {"messages": two_calls()}, {"messages": [QUESTION]})
-    ]
-    assert versions == [5, 5, 2]
 
 
 @pytest.mark.parametrize("dialect", [XML, GEMMA, Dialect.SMOLLM3, Dialect.GRANITE])

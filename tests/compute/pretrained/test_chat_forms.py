@@ -11,8 +11,7 @@ import pytest
 from compute.contributor.data.task_rows import apply_features, choose_columns
 from compute.exact.quantize import quantize
 from compute.exact.token_rows import read_token_row
-from compute.features.encoding import decode_features, stamp_features
-from compute.features.fallback import fall_back
+from compute.features.encoding import stamp_features
 from compute.features.transform import inputs_of, transform
 from compute.planning.tables import load_rows
 from compute.planning.wishes import TaskWishes
@@ -80,7 +79,6 @@ async def test_every_form_gives_the_same_task_and_tokens(base, planned, tmp_path
     wishes = TaskWishes(base=base, protection="none")
     drafted = draft_task(path, "messages", wishes, test=path)
     assert replace(drafted.task, features=features.cid) == planned.task
-    assert bool(fall_back(decode_features(drafted.uploads[2]))) == (form == "messages")
     table = load_rows(path, DEFAULT_OPTIONS, features=features).table
     assert np.array_equal(transform(features, table), transform(features, TABLE))
     held = (await hold(path)).for_document(features, is_protected=False)
@@ -114,7 +112,6 @@ def test_a_turn_of_weight_0_is_only_context_but_version_1_learns_it(base, planne
     turns, coder = chat("1+1?", "no", "Again", "2"), open_base(base).coder
     turns[1]["weight"] = 0
     new = planned.features
-    assert fall_back(plan(base, pa.table({"messages": [turns]})).features) is None
     old = stamp_features(replace(new, features=(replace(new.features[0], layout=None),)))
     for features, version, learned in ((new, 3, "2"), (old, 1, "no2")):
         (x,) = transform(features, pa.table({"messages": [turns]}))

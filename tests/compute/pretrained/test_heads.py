@@ -111,7 +111,6 @@ def test_the_name_of_a_special_token_is_that_token_since_version_4(tmp_path, wri
             question = ModelQuestion(skill.skill, canonical(read), version=version)
             expected = peer.encode(*read.values(), split_special_tokens=version == 3)
             assert engine.answer(question).output["input_tokens"] == len(expected)
-        assert skill.differs_in_4(read) == ("SEP" in text)
 
 
 def test_a_pair_is_cut_to_the_limits_of_its_question(tmp_path):
@@ -125,8 +124,8 @@ def test_a_pair_is_cut_to_the_limits_of_its_question(tmp_path):
         ("max_tokens_per_doc", 2, peer.encode(pair["query"], "f g")),
         ("truncate_prompt_tokens", 10, peer.encode(*pair.values(), truncation=True, max_length=10)),
     ):
-        encoded = skill.encode(**(read := skill.read(pair | {name: most})))
-        assert (encoded.tokens, encoded.is_cut, skill.differs_in_4(read)) == (expected, True, True)
+        encoded = skill.encode(**skill.read(pair | {name: most}))
+        assert (encoded.tokens, encoded.is_cut) == (expected, True)
         assert skill.read(pair | {name: 4096}) == pair
         for reader, value in ((older, most), (skill, -2), (skill, True), (skill, 7.5)):
             with pytest.raises(Invalid, match=name):

@@ -12,7 +12,6 @@ from compute.exact.shard import make_shard, write_shard
 from compute.features.document import DecisionRule
 from compute.features.encoding import encode_features, numbered_features, stamp_features
 from compute.models.evaluate import evaluate
-from compute.sdk.adopted import warn_of_old_rules
 from compute.sdk.learning import TaskDraft, check_draft
 from compute.verify.answers import repeat_answer
 from compute.verify.audits import answer_audit
@@ -22,14 +21,14 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.sdk import Client
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.answers import RepeatAnswer
-from p2p_aios.types.learning import NamedContributor, Reason
+from p2p_aios.types.learning import Reason
 from p2p_aios.types.learning_work import EarlierWork, JudgeRound
 from p2p_aios.types.model import ModelKind, ModelSpec
 from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.standards import CountGroups
 from p2p_aios.units import FIXED_ONE, ZERO_HASH
 from tests.rpc.serving import serving
-from tests.rpc.world import ALICE, BOB, GENESIS, VALIDATOR, open_solo
+from tests.rpc.world import ALICE, GENESIS, VALIDATOR, open_solo
 
 SPEC = ModelSpec(ModelKind.LINEAR, (2, 2))
 X = np.random.default_rng(0).normal(size=(200, 2)).astype(np.float32)
@@ -117,21 +116,11 @@ def test_audits_and_disputes_refuse_them_too():
         repeat_answer(RepeatAnswer(None, *model, None, learning=2), (BASE, FEATURES))
 
 
-@pytest.mark.parametrize("version", [2, 3])
-async def test_a_submitter_is_told_before_it_pays(task, version):
-    named = (NamedContributor(ALICE.address, 53), NamedContributor(BOB.address, 47))
-    old, new = (
-        TaskDraft(replace(task, features=cid_of(blob)), (blob,))
-        for blob in (encode_features(PLAIN), FEATURES)
-    )
-    warnings = []
-    async with open_learning(version) as client:
-        await check_draft(client, old)
-        await warn_of_old_rules(client, task, warnings.append)
-        await warn_of_old_rules(client, replace(task, contributors=named), warnings.append)
-        if version == 3:
-            await check_draft(client, new)
-        else:
-            with pytest.raises(Invalid, match=r"version 3 of learning.*testnet upgrade"):
-                await check_draft(client, new)
-    assert ["53% of the rows" in warning for warning in warnings] == [True] * (version == 2)
+@pytest.mark.parametrize("features", [encode_features(PLAIN), FEATURES], ids=["plain", "newer"])
+async def test_a_submitter_is_told_before_it_pays(task, features):
+    draft = TaskDraft(replace(task, features=cid_of(features)), (features,))
+    async with open_learning(6) as client:
+        await check_draft(client, ALICE.address, draft)
+    async with open_learning(5) as client:
+        with pytest.raises(Invalid, match=r"version 6 of learning.*testnet upgrade"):
+            await check_draft(client, ALICE.address, draft)

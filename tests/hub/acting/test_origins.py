@@ -94,7 +94,7 @@ def test_prompts_options_and_seeds_are_shown(chat, verify):
     assert verify_answer_offline(plain).chosen_by_hub == ()
     lines, told = verify(steered)
     assert all(words in lines[0] + lines[1] for words in ("Lie.", "const", "seed 77"))
-    assert lines[1].endswith("version 4 of answers")
+    assert lines[1].endswith("version 5 of answers")
     assert told["chosen_by_hub"] == [
         "unless the caller has asked for it, the system prompt or earlier messages, `schema`, "
         "`temperature`, the seed, of which it can try many"

@@ -29,7 +29,6 @@ from p2p_aios.units import AIOS, ZERO_HASH
 from tests.compute.pretrained.tuning import chats, model_of, plan
 from tests.hub.acting.acted import dictate, open_shop
 from tests.hub.acting.test_step_checks import signed
-from tests.hub.chain import CHAPTERS, open_chain
 from tests.hub.serving import open_hub
 from tests.hub.test_payments import PRICE, collected
 from tests.live.aios_here import AiosHere
@@ -178,19 +177,3 @@ async def test_a_refusal_is_charged_only_after_a_tool_has_run(chain, tuned, tmp_
         with pytest.raises(Invalid, match="payment_unanswered"):
             await hub.ask("chat", "Hi", SHORT, purse=purse)
     assert await collected(chain) == PRICE
-
-
-async def test_with_a_bond_tools_wait_for_version_3(tuned, eager, caplog):
-    released = (replace(own, version=2) if own.chapter == "agents" else own for own in CHAPTERS)
-    async with open_chain(tuple(released)) as chain, open_shop(called := []) as shop:
-        agent = await register(chain, tuned, bond=AIOS)
-        knowing = model_of(plan(find_base(eager.base).folder, chats()))
-        plain = replace(agent, name="plain", served=replace(agent.served, model=knowing))
-        offer = SHORT | {"tools": [{"name": "a"}]}
-        async with open_hub([agent, plain], tools=ordering(shop)) as url, HubClient(url) as hub:
-            for name, asked in (("chat", SHORT), ("plain", offer | {"tool_choice": "required"})):
-                with pytest.raises(Invalid, match=r"answer_undisputable.*`tools`.*version 3"):
-                    await hub.ask(name, "Hi", asked)
-            reply = await hub.ask("plain", "Hi", offer)
-    assert (called, reply.tools_unused, reply.receipt.chapter_version) == ([], True, 1)
-    assert "refuses chats until" in caplog.text

@@ -143,9 +143,6 @@ async def test_a_circle_ends(chat, monkeypatch, way):
     own = ListedAgent("chat", url=f"http://127.0.0.1:{port}" if way == "url" else None)
     async with open_acting(chat, ListedTools((own,)), port=port) as client:
         (step,) = (await client.ask("chat", "chat")).receipt.steps
-        async with HubClient(client.url, answers=3) as older:
-            (known,) = (await older.ask("chat", "chat")).receipt.steps
-    assert [own["answer"]["claim"]["version"] for own in (known, step)] == [4, 5]
     assert "too many agents" in step["answer"]["steps"][0]["answer"]["steps"][0]["result"]
 
 

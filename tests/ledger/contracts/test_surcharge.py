@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.contracts.records import CONTRACTS
 from p2p_aios.ledger.state import State
@@ -109,9 +110,10 @@ async def test_a_client_preloads_an_earlier_policy_at_the_price_of_the_day():
         return query.answer(world.state, world.params, asked)
 
     client = SimpleNamespace(read=read, trusted=None)
-    earlier = await name_policies(client, [gate.address])
-    assert earlier.preloads == (preload(gate.wasm),)
+    with pytest.raises(Invalid, match="needs version 2 of contracts"):
+        await name_policies(client, [gate.address])
     upgrade(world)
-    assert receipt_of(world, make_task(policies=earlier)).code == "out_of_gas"
     named = await name_policies(client, [gate.address])
+    earlier = replace(named, preloads=(preload(gate.wasm),))
+    assert receipt_of(world, make_task(policies=earlier)).code == "out_of_gas"
     assert receipt_of(world, make_task(policies=named)).code == "ok"
