@@ -27,7 +27,7 @@ ENCODINGS = ("cp1252", "utf-16")
 
 @pytest.fixture(autouse=True)
 def stored(tmp_path):
-    extract(DATA / "804c6e37" / "tables.tar.xz", tmp_path)
+    extract(DATA / "804c6e3" / "tables.tar.xz", tmp_path)
     with working_in(tmp_path):
         for file in (ACCOUNTS, *Path().glob("*.job.json"), *Path().glob("*/journal.jsonl")):
             replace_path(file, ELSEWHERE, tmp_path.resolve())
