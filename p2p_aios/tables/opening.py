@@ -55,8 +55,9 @@ def open_file(path: Path, options: TableOptions, bytes_max: int) -> tuple[PlainF
 
 def _as_utf8(file: PlainFile, encoding: str) -> PlainFile:
     """Text that should be UTF-8 already is checked later, by `LineFile.read`."""
-    # English in UTF-16 is valid UTF-8, with a zero byte beside each letter.
-    if not encoding and b"\0" in file.read(0, 1024):
+    # UTF-16 without a mark can be valid UTF-8. A zero byte in a later cell is only a character.
+    start = file.read(0, 1024)
+    if not encoding and (b"\0" in start.partition(b"\n")[0] or b"\n\0" in start):
         raise malformed(file.path, NOT_UTF8)
     if codecs.lookup(encoding or "utf-8").name in ("utf-8", "utf-8-sig"):
         return file

@@ -279,9 +279,10 @@ def test_text_that_is_not_in_the_named_encoding_is_refused(tmp_path):
             read_table(path, TableOptions(encoding=encoding))
 
 
-def test_utf8_with_an_early_zero_byte_is_read_once_it_is_named(tmp_path):
-    path = save(tmp_path, "town\nBr\0no\n")
-    assert read_table(path, TableOptions(encoding="utf-8")).to_pydict() == {"town": ["Br\0no"]}
+def test_a_zero_byte_in_a_cell_is_no_sign_of_utf16(tmp_path):
+    assert read_table(save(tmp_path, "town\nBr\0no\n")).to_pydict() == {"town": ["Br\0no"]}
+    with pytest.raises(Invalid, match="--encoding"):
+        read_table(save(tmp_path, "город\nОмск".encode("utf-16-le")))
 
 
 def test_what_was_assumed_is_told(tmp_path):
