@@ -146,12 +146,10 @@ def holds_dates(kind: pa.DataType) -> bool:
     return bool(pa.types.is_date(kind) or pa.types.is_timestamp(kind))
 
 
-def load_strictly(
-    path: Path, use: TableUse, options: TableOptions, *, keeps_apart: bool = True
-) -> WrittenTable:
+def load_strictly(path: Path, use: TableUse, options: TableOptions) -> WrittenTable:
     """Raises as `load_usually`, but never for what a cell contains."""
     options = options_for(use, options)
-    cells, notes = _load_mapped(path, use, options, is_strict=True, keeps_apart=keeps_apart)
+    cells, notes = _load_mapped(path, use, options, is_strict=True, keeps_apart=True)
     return as_written(path, cells, use, replace(options, names=()), notes)
 
 
