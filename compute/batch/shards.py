@@ -335,6 +335,7 @@ def _read_arrow(path: Path, options: TableOptions, purpose: TablePurpose) -> Ite
             for batch in batches:
                 yield mark_typed(path, options, purpose, pa.Table.from_batches([batch]))
         except pa.ArrowNotImplementedError:
-            raise faults.malformed(path, faults.UNKNOWN_TYPE) from None
+            why = "it has a type that Arrow lacks, such as Int128 of Polars: save it as Parquet"
+            raise faults.malformed(path, why) from None
         except pa.ArrowException, OSError, UnicodeError:
             raise faults.malformed(path, "it is no Arrow file, or it is damaged") from None

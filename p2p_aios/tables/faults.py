@@ -19,10 +19,6 @@ NOT_UTF8: Final = (
     "it is not UTF-8 text: save it as UTF-8, or name its encoding with --encoding, such as cp1252, "
     "cp1250 or utf-16"
 )
-UNKNOWN_TYPE: Final = (
-    "it is damaged, or has a type that Arrow lacks, such as Int128 of Polars: save it with "
-    "`.cast({pl.Int128: pl.String})`"
-)
 
 
 class TableFault(Exception):

@@ -11,9 +11,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
-from p2p_aios.tables.faults import UNKNOWN_TYPE, check_columns, check_loaded, malformed
+from p2p_aios.tables.faults import check_columns, check_loaded, malformed
 from p2p_aios.tables.times import mark_durations
 from p2p_aios.tables.unpacking import PlainFile
+from p2p_aios.tables.wide_integers import narrow_metadata, spell_wide
 
 SAMPLE_ROWS: Final = 1000
 STREAMED_BYTES: Final = 8 << 20
@@ -34,6 +35,13 @@ class ParquetParts:
         """Raises Invalid: `data_file_malformed`, `data_file_too_large`; OSError."""
         self._file = file
         self._int96_unit = "ns"
+        self._footer, self._wide = None, dict[str, bool]()
+        try:
+            pq.read_metadata(file.location)
+        except pa.ArrowNotImplementedError:
+            self._footer, self._wide = narrow_metadata(file)
+        except pa.ArrowException, OSError, UnicodeError:
+            pass  # `_open` words it.
         with self._open() as parquet:
             self._metadata = parquet.metadata
             check_columns(file.path, self._metadata.num_columns)
@@ -47,6 +55,8 @@ class ParquetParts:
                 )
         with self._open() as parquet:
             self.schema = parquet.schema_arrow.remove_metadata()
+        if self._wide:
+            self.schema = spell_wide(self.schema.empty_table(), self._wide).schema
         self.rows = int(self._metadata.num_rows)
 
     def next_bound(self, after: int | None, rows: int) -> int | None:
@@ -63,12 +73,14 @@ class ParquetParts:
         groups = range(low or 0, last)
         self._check_size(groups)
         with self._open() as parquet:
-            return _validate(parquet.read_row_groups(groups).replace_schema_metadata())
+            table = parquet.read_row_groups(groups).replace_schema_metadata()
+            return spell_wide(_validate(table), self._wide)
 
     def sample(self) -> pa.Table:
         with self._open(**_BY_PAGES) as parquet:
             batch = next(parquet.iter_batches(SAMPLE_ROWS), None)
-            return pa.Table.from_batches([] if batch is None else [batch], parquet.schema_arrow)
+            rows = pa.Table.from_batches([] if batch is None else [batch], parquet.schema_arrow)
+            return spell_wide(rows, self._wide)
 
     def stream(self, validate: Callable[[pa.Table], pa.Table] = _validate) -> Iterator[pa.Table]:
         """All rows, in parts of about `STREAMED_BYTES`, however large the row groups are.
@@ -81,7 +93,8 @@ class ParquetParts:
         rows = 1 + STREAMED_BYTES * len(sample) // (1 + sample.nbytes + 8 * prod(sample.shape))
         with self._open(**_BY_PAGES) as parquet:
             for batch in parquet.iter_batches(rows, use_threads=False):
-                yield validate(mark_durations(pa.Table.from_batches([batch]), written))
+                part = spell_wide(pa.Table.from_batches([batch]), self._wide)
+                yield validate(mark_durations(part, written))
 
     def load(self) -> pa.Table:
         """All rows. Raises as `check_loaded`."""
@@ -126,13 +139,12 @@ class ParquetParts:
         try:
             with pq.ParquetFile(
                 self._file.location,
+                metadata=self._footer,
                 coerce_int96_timestamp_unit=int96_unit or self._int96_unit,
                 **reading,
             ) as parquet:
                 yield parquet
-        except pa.ArrowNotImplementedError:
-            raise malformed(self._file.path, UNKNOWN_TYPE) from None
-        except (pa.ArrowInvalid, OSError, UnicodeError) as error:
+        except (pa.ArrowInvalid, pa.ArrowNotImplementedError, OSError, UnicodeError) as error:
             if isinstance(error, OSError) and error.errno:
                 raise
             raise malformed(self._file.path, "it is no Parquet file, or it is damaged") from None

@@ -7,7 +7,6 @@
 
 from pathlib import Path
 
-import polars as pl
 import pytest
 
 from compute.contributor.data.origin import DataOrigin, TableUse
@@ -75,9 +74,3 @@ def test_a_site_finds_its_account_by_the_rows_or_does_not_start(encoding):
     for_studies = name_data(DataOrigin(export, TableUse(), "", reading=reading), None)
     for names in (read_as_contributor(export, reading).names, for_studies):
         assert read_account(ACCOUNTS, names).cost == 1000
-
-
-def test_its_batch_on_integers_of_128_bits_verifies_after_the_cast():
-    assert "`.cast({pl.Int128: pl.String})`" in refusal("verify job int128-out.csv")
-    pl.read_parquet("int128.parquet").cast({pl.Int128: pl.String}).write_parquet("cast.parquet")
-    assert aios("verify job int128-out.csv --input cast.parquet")["verified"]

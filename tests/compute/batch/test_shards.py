@@ -239,15 +239,21 @@ def test_an_unread_column_may_have_types_that_cannot_be_joined(bert):
         run("in", bert, "odd")
 
 
-@pytest.mark.parametrize("name", ["1.parquet", "1.arrow"])
-def test_integers_of_128_bits_are_refused_with_their_cast(bert, name):
-    rows = pl.DataFrame({"text": ["a"], "hash": pl.Series([-(2**100)], dtype=pl.Int128)})
-    write = pl.DataFrame.write_parquet if name.endswith("parquet") else pl.DataFrame.write_ipc
-    write(rows, f"in/{name}")
-    with pytest.raises(Invalid, match=rf"{name}.*Int128 of Polars.*cast"):
+@pytest.mark.parametrize("source", ["in", "in/1.parquet"])
+def test_integers_of_128_bits_are_digits_and_change_no_other_column(bert, source):
+    columns = {
+        "text": ["a", "b", "c"],
+        "hash": pl.Series([-(2**100), None, 2**127 - 1], dtype=pl.Int128),
+        "hashes": pl.Series([[1], [], None], dtype=pl.List(pl.Int128)),
+        "at": pl.Series([0, 1, 2], dtype=pl.Datetime("ms", "Asia/Tokyo")),
+    }
+    pl.DataFrame(columns).write_parquet("in/1.parquet")
+    pl.DataFrame(columns).select("text", "at").write_parquet("clean.parquet")
+    assert run(source, bert, "at") == run("clean.parquet", bert, "at")
+    assert kept(source, bert, "hash") == [str(-(2**100)), None, str(2**127 - 1)]
+    pl.DataFrame(columns).write_ipc("in/2.arrow")
+    with pytest.raises(Invalid, match=r"2.arrow.*Int128 of Polars: save it as Parquet"):
         run("in", bert)
-    write(rows.cast({pl.Int128: pl.String}), f"in/{name}")
-    assert kept("in", bert, "hash") == [str(-(2**100))]
 
 
 @pytest.mark.parametrize("name", ["1.parquet", "1.arrow"])
