@@ -10,11 +10,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Annotated, Any, Final
+from typing import Any, Final
 
 from compute.flower import host
 from compute.flower.project import AppConfig, AppProject, environment_missing, read_project
-from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import PYTHON, public_environment
 from p2p_aios.system.disk import bound_log
@@ -35,19 +34,6 @@ _FIND_FLOWER: Final = "from importlib.metadata import version; print(version('fl
 FLOWER_MIN: Final = (1, 22)
 _WATCH: Final = str(Path(__file__).parents[1] / "cluster" / "parent_watch.py")
 """By its path, because the app must not get the search path with which AIOS may be found."""
-
-
-_Blob = Annotated[bytes, Size(0, 1 << 32)]
-
-
-@dataclass(frozen=True, slots=True)
-class HostReply:
-    """What the journal of a superseded study has of its app. A site erases it unread."""
-
-    number: int
-    fields: _Blob
-    arrays: _Blob = field(repr=False)
-    state: _Blob = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,5 +2,5 @@
 
 `bench` measures AIOS, and `simulate` tests its consensus. `attack` plays the `strategies` against
 learning tasks, `bucketing` repeats a published experiment, and `economy` compares incomes. They
-share `resuming` (kept results), `findings`, `mnist`, `browser` and `porting`.
+share `resuming` (kept results), `findings`, `mnist` and `browser`.
 """

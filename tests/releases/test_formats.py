@@ -14,8 +14,12 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("formats")]
 LOCKED = parse_lock(LOCK.read_text())
 IGNORED = {"settings of a node [rpc]": "default_schema"}
 """Keys that have no effect. The tests of their readers show that a file with them still loads."""
+UNREAD = ("record CheckPart", "record HostReply")
+"""The first was never stored. A site erases the second with its study of a superseded version."""
 for heading, key in IGNORED.items():
     del LOCKED.sections[heading][key]
+for heading in UNREAD:
+    del LOCKED.sections[heading]
 
 
 @pytest.fixture(scope="module")

@@ -74,3 +74,7 @@ def test_a_site_finds_its_account_by_the_rows_or_does_not_start(encoding):
     for_studies = name_data(DataOrigin(export, TableUse(), "", reading=reading), None)
     for names in (read_as_contributor(export, reading).names, for_studies):
         assert read_account(ACCOUNTS, names).cost == 1000
+
+
+def test_its_batch_on_integers_of_128_bits_verifies():
+    assert aios("verify job int128-out.csv")["verified"]

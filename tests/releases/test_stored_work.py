@@ -30,25 +30,23 @@ from tests.releases.freezing.learning import ALICE, BOB
 from tests.releases.freezing.stage import open_live
 from tests.releases.freezing.trainings import Training
 from tests.releases.freezing.validators import vote
-from tests.releases.old_program import TODAY, share_release
 
 TASK_S_MAX = 150
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", releases_with("masked_task"))
-async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp_path_factory):
-    """At today's node. Two were upgraded: one before it has shared its seeds, and one after."""
+async def test_upgraded_contributors_finish_the_masked_task(release, tmp_path_factory):
+    """One of them had shared its seeds, and two had not."""
     frozen = thaw(tmp_path_factory.mktemp("masked") / "frozen", release)
-    programs = share_release(release, tmp_path_factory), TODAY, TODAY
     id = frozen.facts["masked_task"]
     task = bytes.fromhex(id)
     async with open_live(frozen.config) as stage:
         current = read_round(stage.reader, task, 1)
         assert (current.step, len(awaited_seats(current))) == (MaskStep.SHARES, 2)
         async with AsyncExitStack() as stack:
-            for number, program in enumerate(programs):
-                clinic = contributing(stage, number, folder=frozen.folder, program=program)
+            for number in range(len(CLINICS)):
+                clinic = contributing(stage, number, folder=frozen.folder)
                 await stack.enter_async_context(clinic)
             with trio.fail_after(TASK_S_MAX):
                 await stage.until(lambda: stage.seen(TaskFinished))
@@ -62,8 +60,8 @@ async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp
             budget = stage.state.require(BUDGETS, clinic.address)
             assert (budget.spent, budget.limit.epsilon) == (cost, 8 * 10**9), "each round paid once"
         lines = [f"verify round --task {id} --round {number}" for number in range(ROUNDS)]
-        checked = await aios(*lines, url=stage.url, folder=frozen.folder, program=programs[0])
-    assert [told["verified"] for told in checked] == [True] * ROUNDS, "the release agrees"
+        checked = await aios(*lines, url=stage.url, folder=frozen.folder)
+    assert [told["verified"] for told in checked] == [True] * ROUNDS
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,6 @@ import pytest
 
 from p2p_aios.errors import Unavailable
 from testnet.lab.bench import start
-from testnet.lab.bench.api import run_bench
-from testnet.lab.bench.network import node
 from testnet.lab.bench.network.beside import measure_other
 from tests.releases.old_program import Program, unpack_release
 
@@ -34,27 +32,6 @@ def run_aios(source: Path, *words: str) -> str:
     return Program(source).run("-m", "p2p_aios.cli.main", *words)
 
 
-def read_files(folder: Path) -> dict[Path, bytes]:
-    return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
-
-
-@pytest.mark.slow
-def test_a_release_that_refuses_this_python_runs_from_a_copy(tmp_path, monkeypatch) -> None:
-    source = unpack_release("4f8ecd7", tmp_path)
-    before, copies = read_files(source), []
-
-    def measure(beside):
-        copies.append(beside)
-        assert "--seconds" in run_aios(beside, "bench", "node", "--help")
-        assert "0.14.0" in run_aios(beside, "--version")
-        return {"took_s": 1.0}, {}
-
-    monkeypatch.setattr(node, "measure", measure)
-    run_bench("network.node", {"beside": source}, print, None)
-    assert [copy.exists() for copy in copies] == [False]
-    assert read_files(source) == before
-
-
 @pytest.mark.slow
 def test_the_usual_peer_of_the_start_runs(tmp_path, monkeypatch) -> None:
     clone = unpack_release(start.RELEASE, tmp_path)  # The tests' own copy may have no history.
@@ -65,8 +42,8 @@ def test_the_usual_peer_of_the_start_runs(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(start, "RELEASE", tree)
 
     def compare(_works, _timer, other, _report):
-        assert "0.12.0" in run_aios(other, "--version")
+        assert "0.15.0" in run_aios(other, "--version")
         return {}, {"took_s": 1.0}
 
     monkeypatch.setattr(start, "compare_versions", compare)
-    assert start.measure() == ({}, {"0.12.0_took_s": 1.0})
+    assert start.measure() == ({}, {"0.15.0_took_s": 1.0})

@@ -150,7 +150,7 @@ BENCHES: Final = {
             "Folder with adult/adult.data and adult/adult.test. Default: an invented census.",
             callback=_having("--data", "adult"),
         ),
-        _beside("Source of another version of AIOS. Default: 0.12.0, if this is a clone."),
+        _beside("Source of another version of AIOS. Default: 0.15.0, if this is a clone."),
         _option("runs", int, "Runs of each command. Default: 3.", min=1),
         _option(
             "idle_s",

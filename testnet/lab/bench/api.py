@@ -1,7 +1,6 @@
 """The front door of the benchmarks. It imports one only to run it: they use large libraries."""
 
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
 from functools import partial
 from importlib import import_module
 from inspect import iscoroutinefunction, signature
@@ -35,18 +34,13 @@ def run_bench(
 
     from testnet.lab.bench.machine import describe_machine
     from testnet.lab.bench.tables import attacks_table, figures_table, growth_table
-    from testnet.lab.porting import open_ported_copy
 
     bench = import_module(f"{__package__}.{module}")
     takes = signature(bench.measure).parameters
     if "report" in takes:
         options = {**options, "report": report}
-    with ExitStack() as stack:
-        if "beside" in options:
-            other = stack.enter_context(open_ported_copy(options["beside"]))
-            options = {**options, "beside": other}
-        measure = partial(bench.measure, **options)
-        figures, peers = trio.run(measure) if iscoroutinefunction(measure) else measure()
+    measure = partial(bench.measure, **options)
+    figures, peers = trio.run(measure) if iscoroutinefunction(measure) else measure()
     machine = describe_machine()
     if page is not None:
         page.write_text(bench.write_page(figures, peers, machine))

@@ -26,11 +26,11 @@ from testnet.data.census import LABEL, Census, invent_census, load_adult
 from testnet.lab.bench import Measured
 from testnet.lab.bench.idle_testnet import compare_idle
 from testnet.lab.bench.usage import watch_family
-from testnet.lab.porting import PACKAGES, port_in_place
 
 SOURCE: Final = Path(__file__).parents[3]
-RELEASE: Final = "a583132"
-"""The commit of 0.12.0."""
+PACKAGES: Final = ("p2p_aios", "compute", "testnet")
+RELEASE: Final = "804c6e3"
+"""The commit of 0.15.0."""
 SITES: Final = ("a.csv", "b.csv", "c.csv")
 SHORT_ROWS: Final = 1000
 READY: Final = "the network was ready after"
@@ -56,10 +56,10 @@ def measure(
     census = invent_census() if data is None else load_adult(data / "adult")
     with TemporaryDirectory(prefix="aios-bench-") as folder:
         if (other := beside or _unpack_release(Path(folder))) is None:
-            report("this is no clone with the source of 0.12.0: name a source with --beside")
+            report("this is no clone with the source of 0.15.0: name a source with --beside")
         timer = partial(time_work, census=census)
         figures, theirs = compare_versions([*WORKS] * runs, timer, other, report)
-    peer = "other" if beside else "0.12.0"
+    peer = "other" if beside else "0.15.0"
     return figures, {f"{peer}_{key}": value for key, value in theirs.items()}
 
 
@@ -133,6 +133,5 @@ def _unpack_release(folder: Path) -> Path | None:
             subprocess.run(
                 step, cwd=folder, env=child_environment(), capture_output=True, check=True
             )
-        port_in_place(folder)
         return folder
     return None

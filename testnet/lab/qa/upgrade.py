@@ -12,7 +12,6 @@ from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.types.activation import Edition
-from testnet.lab.porting import open_ported_copy
 from testnet.lab.qa.faults import under_load
 from testnet.lab.qa.nodes import HostedNode, until_progress, until_voting
 from testnet.lab.qa.testbed import Testbed
@@ -23,13 +22,8 @@ BALLOTS_MAX: Final = 6
 
 async def upgrade_release(testbed: Testbed) -> None:
     """An earlier release makes the chain and runs it. This program takes over under load."""
-    source = Path(require(testbed.order.release, "this trial runs only with a release"))
-    testbed.result.figures["release"] = source.name
-    with open_ported_copy(source) as release:
-        await _take_over(testbed, release)
-
-
-async def _take_over(testbed: Testbed, release: Path) -> None:
+    release = Path(require(testbed.order.release, "this trial runs only with a release"))
+    testbed.result.figures["release"] = release.name
     async with under_load(testbed, "fast", release) as nodes:
         operators = [HostUser(testbed, node.process.host, node.config.parent) for node in nodes]
         for operator, node in zip(operators, nodes, strict=True):

@@ -34,7 +34,7 @@ INDIRECT = {
     *("Opaque", "Roots", "RowResult", "Sealed", "StoredTip"),
     *("ModuleRecipe", "PlannedNetwork"),
     *("KnownParties", "StandingRules", "WorkRequests"),  # the requests of a site
-    *("HostReply", "KeptAnswer", "KeptStudyKey", "StudyStart", "WitnessNote"),  # its studies
+    *("KeptAnswer", "KeptStudyKey", "StudyStart", "WitnessNote"),  # its studies
 }
 """Encoded types that no call of the codec names."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")

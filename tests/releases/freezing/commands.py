@@ -44,15 +44,13 @@ async def running(line: str, **where) -> AsyncIterator[None]:
         nursery.cancel_scope.cancel()
 
 
-def _process(
-    lines: Sequence[str], url: str = "", folder: Path = HERE, home: Path = HOME, program=OWN
-) -> dict:
+def _process(lines: Sequence[str], url: str = "", folder: Path = HERE, home: Path = HOME) -> dict:
     """url: of a node, for commands that need one. home: within the working `folder`."""
     options = f"--json --rpc {url}" if url else "--json"
     plain = {name: value for name, value in os.environ.items() if not name.startswith("AIOS_")}
     return {
         "command": python_command("tests.releases.any_day", *(f"{options} {x}" for x in lines)),
-        "env": plain | program.variables | {"AIOS_HOME": str((folder / home).absolute())},
+        "env": plain | OWN.variables | {"AIOS_HOME": str((folder / home).absolute())},
         "cwd": folder,
         "stdin": subprocess.DEVNULL,
     }
