@@ -70,7 +70,8 @@ def move_files(old: Path, new: Path) -> None:
     for pattern in (*SETTINGS, *NAMING):
         for file in Path().glob(pattern):
             replace_path(file, old, new)
-    _move_records(Path("node/data/jobs/jobs.sqlite"), "job", "entry", "true", old, new)
+    for jobs in Path().glob("node/data/jobs/jobs.sqlite"):  # It comes with the first job.
+        _move_records(jobs, "job", "entry", "true", old, new)
     for journal in Path().rglob("*.parts"):
         _move_records(journal, "fact", "value", "key = 'record'", old, new)
 
