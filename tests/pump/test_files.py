@@ -5,6 +5,7 @@ import os
 import pickle
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -228,6 +229,22 @@ def test_keys_and_amounts_need_little_space() -> None:
     assert pq.read_table(pa.BufferReader(encode_rows(rows))).equals(rows)
     keys = pa.table({"id": pa.array(range(50_000)), "amount": small.cast(pa.decimal128(12, 2))})
     assert len(encode_rows(keys)) < 5_000
+
+
+def test_the_same_rows_keep_their_chunk() -> None:
+    """A privacy budget knows a dataset by its chunks, so a new pyarrow must not change them."""
+    numbers = range(50_000)
+    rows = pa.table(
+        {
+            "id": numbers,
+            "share": [n / 7 if n % 9 else None for n in numbers],
+            "amount": pa.array([Decimal(n) / 100 for n in numbers], pa.decimal128(12, 2)),
+            "time": pa.array(numbers, pa.timestamp("us", "UTC")),
+            "note": [f"parquet-cpp-arrow version 27.0.{n}" for n in numbers],
+        }
+    )
+    pinned = "32d5a1f8f1dc0520efebd7c9b074ae6a0a53796878d17734398c88354de7a08a"
+    assert sha256(encode_rows(rows)).hexdigest() == pinned
 
 
 @pytest.mark.parametrize("name", ["t.csv", "t.jsonl", "t.parquet"])
