@@ -31,7 +31,7 @@ def main() -> int:
     arguments = parser.parse_args()
     start_log(PlainFormatter("%(asctime)s %(message)s"))
     # Otherwise each request to a node's RPC would be a line of the log.
-    logging.getLogger("httpx").setLevel(logging.WARNING)
+    logging.getLogger("httpx2").setLevel(logging.WARNING)
     layout = layout_at(arguments.folder)
     run = partial(
         supervise,

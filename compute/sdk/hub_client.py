@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-import httpx
+import httpx2
 
 from compute.answers.api import (
     DEFAULT_OPTIONS,
@@ -103,12 +103,12 @@ class HubClient:
         self.url = parse_url(url).removesuffix("/v1")
         self._bytes_max = bytes_max
         bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
-        self._http = httpx.AsyncClient(
+        self._http = httpx2.AsyncClient(
             headers={b"accept-encoding": b"identity"}
             | ({b"authorization": bearer} if bearer else {})
             | ({DEPTH_HEADER.encode(): b"%d" % depth} if depth else {}),
-            timeout=httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
-            transport=httpx.AsyncHTTPTransport(socket_options=_PROBING, **httpx_options(self.url)),
+            timeout=httpx2.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
+            transport=httpx2.AsyncHTTPTransport(socket_options=_PROBING, **httpx_options(self.url)),
             trust_env=False,
         )
 
@@ -247,7 +247,7 @@ class HubClient:
                         listener(piece)
 
         wait_s = ANSWER_S_MAX if SIGNATURE_HEADER in headers else SILENCE_S_MAX
-        timeout = httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX, read=wait_s)
+        timeout = httpx2.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX, read=wait_s)
         async with self._open(
             "POST", _path_of(name), content=body, headers=headers | _JSON, timeout=timeout
         ) as response:
@@ -267,7 +267,7 @@ class HubClient:
         return HubReply(receipt.output, fairness, receipt, odd, "tools_unused" in result, narrowed)
 
     @asynccontextmanager
-    async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx.Response]:
+    async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx2.Response]:
         try:
             async with self._http.stream(method, f"{self.url}/{path}", **more) as response:
                 if response.status_code != 200:
@@ -276,12 +276,12 @@ class HubClient:
                         _parse(await self._read(response)), response.status_code, required
                     )
                 yield response
-        except httpx.HTTPError as error:
+        except httpx2.HTTPError as error:
             why = f"no hub answers at {self.url} ({_describe(error)}){blame_proxy(self.url, error)}"
             raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
 
     async def _read(
-        self, response: httpx.Response, on_event: Callable[[Json], None] | None = None
+        self, response: httpx2.Response, on_event: Callable[[Json], None] | None = None
     ) -> bytes:
         """The body, or with `on_event` the last of its events."""
         rest, last, size = bytearray(), b"", 0
@@ -416,7 +416,7 @@ def _describe(error: BaseException) -> str:
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
         cause = cause.__cause__ or cause.__context__
-    if isinstance(error, httpx.ProxyError):
+    if isinstance(error, httpx2.ProxyError):
         return "no tunnel"
     if cause is None:
         return str(error) or type(error).__name__

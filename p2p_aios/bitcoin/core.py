@@ -17,7 +17,7 @@ from pathlib import Path
 from time import monotonic, sleep
 from typing import Any, Final
 
-import httpx
+import httpx2
 import numpy as np
 
 from p2p_aios.bitcoin.chain import BLOCK, HEADER_BYTES, Blocks, hash_twice, row_of, shown_hash
@@ -56,7 +56,7 @@ class Core:
     """It ends with a slash."""
     cookie: Path | None
     """File with the password for the RPC. If it is given, spent coins are asked over the RPC."""
-    http: httpx.Client
+    http: httpx2.Client
 
     @classmethod
     def open(cls, url: str, cookie: Path | None = None, wait_s: float | None = WAIT_S) -> "Core":
@@ -66,8 +66,8 @@ class Core:
         proxy = None
         if tls and (route := find_proxy(url)):
             to_proxy = client_context() if route.url.startswith("https") else None
-            proxy = httpx.Proxy(route.url, ssl_context=to_proxy, headers=route.login)
-        client = httpx.Client(timeout=wait_s, trust_env=False, verify=tls, proxy=proxy)
+            proxy = httpx2.Proxy(route.url, ssl_context=to_proxy, headers=route.login)
+        client = httpx2.Client(timeout=wait_s, trust_env=False, verify=tls, proxy=proxy)
         return cls(f"{url.rstrip('/')}/", cookie, client)
 
     def headers(self) -> Blocks:
@@ -111,7 +111,7 @@ class Core:
         """Whether it tells spent coins over REST, as since version 30. Raises as `headers`."""
         path = f"rest/spenttxouts/{shown_hash(block)}.bin"
         response = send(self.http, "GET", self.url + path)
-        if response.status_code != httpx.codes.OK and not is_unserved(response):
+        if response.status_code != httpx2.codes.OK and not is_unserved(response):
             raise refusal(f"/{path}", response)
         return not is_unserved(response)
 
@@ -124,7 +124,7 @@ class Core:
 
     def _get(self, path: str) -> bytes:
         response = send(self.http, "GET", f"{self.url}rest/{path}")
-        if response.status_code != httpx.codes.OK:
+        if response.status_code != httpx2.codes.OK:
             raise refusal(f"/rest/{path}", response)
         if not response.content:  # headers, if the block has just lost against another one
             raise Unavailable(
@@ -179,13 +179,13 @@ def _join(blocks: list[list[bytes]]) -> tuple[Data, Scripts]:
     return Data(*scripts), Scripts(at, length, np.full_like(at, RAW_FORM))
 
 
-def send(http: httpx.Client, method: str, url: str, **content: Any) -> httpx.Response:
+def send(http: httpx2.Client, method: str, url: str, **content: Any) -> httpx2.Response:
     """Raises Unavailable: `bitcoin_core_silent`, `bitcoin_core_busy`."""
     rests_s = iter(RESTS_S)
     while True:
         try:
             response = http.request(method, url, **content)
-        except (httpx.RequestError, httpx.InvalidURL) as error:
+        except (httpx2.RequestError, httpx2.InvalidURL) as error:
             raise Unavailable(
                 "bitcoin_core_silent",
                 f"Bitcoin Core does not answer ({type(error).__name__}): check that it runs, and "
@@ -193,7 +193,7 @@ def send(http: httpx.Client, method: str, url: str, **content: Any) -> httpx.Res
                 "needs -rpcbind and -rpcallowip, and with https perhaps a place in NO_PROXY",
                 Trait.AGAIN,
             ) from None
-        is_busy = response.status_code == httpx.codes.SERVICE_UNAVAILABLE
+        is_busy = response.status_code == httpx2.codes.SERVICE_UNAVAILABLE
         if not is_busy and _rpc_error(response).get("code") != RPC_IN_WARMUP:
             return response
         told, rest_s = f"Bitcoin Core is busy ({_reason(response)})", next(rests_s, None)
@@ -204,11 +204,11 @@ def send(http: httpx.Client, method: str, url: str, **content: Any) -> httpx.Res
         sleep(rest_s)
 
 
-def call(http: httpx.Client, url: str, cookie: Path, method: str, *params: Any) -> Any:
+def call(http: httpx2.Client, url: str, cookie: Path, method: str, *params: Any) -> Any:
     """The result of a call of the RPC. Raises Invalid(`bitcoin_core_refused`), and as `send`."""
     request = {"method": method, "params": params}
     response = send(http, "POST", url, json=request, headers=_authorization(cookie))
-    if response.status_code != httpx.codes.OK:
+    if response.status_code != httpx2.codes.OK:
         raise refusal(f"the call `{method}`", response)
     try:
         return parse_json(response.text)["result"]
@@ -216,12 +216,12 @@ def call(http: httpx.Client, url: str, cookie: Path, method: str, *params: Any) 
         raise strange_answer(f"the call `{method}`") from None
 
 
-def is_unserved(response: httpx.Response) -> bool:
+def is_unserved(response: httpx2.Response) -> bool:
     """Whether it knows no such path, unlike a block or undo data that it lacks."""
-    return response.status_code == httpx.codes.NOT_FOUND and not response.text.strip()
+    return response.status_code == httpx2.codes.NOT_FOUND and not response.text.strip()
 
 
-def refusal(what: str, response: httpx.Response) -> Invalid:
+def refusal(what: str, response: httpx2.Response) -> Invalid:
     """The error for an answer that is not OK, with the reason that Bitcoin Core has given."""
     reason, advice = _reason(response), _ADVICE.get(response.status_code)
     if is_unserved(response) and response.request.method == "GET":
@@ -239,13 +239,13 @@ def strange_answer(what: str) -> Invalid:
     )
 
 
-def _reason(response: httpx.Response) -> str:
+def _reason(response: httpx2.Response) -> str:
     text = str(_rpc_error(response).get("message", response.text)).strip()[:REASON_CHARS_MAX]
     return f"status {response.status_code}" + (f": {text}" if text else "")
 
 
-def _rpc_error(response: httpx.Response) -> dict[str, Any]:
-    if response.status_code == httpx.codes.OK:
+def _rpc_error(response: httpx2.Response) -> dict[str, Any]:
+    if response.status_code == httpx2.codes.OK:
         return {}
     try:
         return dict(parse_json(response.text)["error"])

@@ -16,7 +16,7 @@ from typing import Any, Final
 from p2p_aios.node.config import LogSection
 from p2p_aios.system.terminal import PlainFormatter, start_log
 
-QUIET_LOGGERS: Final = ("libp2p", "httpx", "httpcore")
+QUIET_LOGGERS: Final = ("libp2p", "httpx2", "httpcore2")
 MESSAGE_CHARS_MAX: Final = 64 * 1024
 """Largest length of a message in a JSON line, and also of a traceback."""
 _PAIR: Final = re.compile(r"(?:^|(?<=\s))([a-z][a-z0-9_]*)=(\S+)")

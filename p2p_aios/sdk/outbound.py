@@ -4,9 +4,9 @@ import re
 import ssl
 from typing import Any, Final
 
-import httpcore
+import httpcore2
 import trio
-from httpcore._backends.trio import TrioStream
+from httpcore2._backends.trio import TrioStream
 
 from p2p_aios.codec.url import format_url
 from p2p_aios.errors import Trait, Unavailable
@@ -27,24 +27,24 @@ async def open_stream(url: str, tls: ssl.SSLContext | None) -> trio.abc.Stream:
     return _secured(await trio.open_tcp_stream(*host_and_port(url)), url, tls)
 
 
-def open_pool(url: str, tls: ssl.SSLContext | None, **limits: Any) -> httpcore.AsyncConnectionPool:
+def open_pool(url: str, tls: ssl.SSLContext | None, **limits: Any) -> httpcore2.AsyncConnectionPool:
     """HTTP connections to one server. Raises as `find_proxy`; its requests as `_open_tunnel`."""
     backend = None if (proxy := find_proxy(url)) is None else _Tunnels(proxy, tls)
-    return httpcore.AsyncConnectionPool(ssl_context=tls, network_backend=backend, **limits)
+    return httpcore2.AsyncConnectionPool(ssl_context=tls, network_backend=backend, **limits)
 
 
 def httpx_options(url: str) -> dict[str, Any]:
-    """Gives a client of httpx the same proxy and authorities. Raises as `find_proxy`."""
-    import httpx  # most commands do not need it
+    """Gives a client of httpx2 the same proxy and authorities. Raises as `find_proxy`."""
+    import httpx2  # most commands do not need it
 
     proxy = None
     if (route := find_proxy(url)) is not None:
-        proxy = httpx.Proxy(route.url, ssl_context=_context(route.url, None), headers=route.login)
+        proxy = httpx2.Proxy(route.url, ssl_context=_context(route.url, None), headers=route.login)
     return {"proxy": proxy, "verify": _context(url, None) or False, "trust_env": False}
 
 
 def blame_proxy(url: str, error: Exception) -> str:
-    """What to add to the message about an error of httpx. Empty without a proxy."""
+    """What to add to the message about an error of httpx2. Empty without a proxy."""
     if (proxy := find_proxy(url)) is None:
         return ""
     if (status := str(error)[:3]).isdecimal():
@@ -52,11 +52,11 @@ def blame_proxy(url: str, error: Exception) -> str:
     return f"; {proxy.describe('is on the way')}"
 
 
-class _Tunnels(httpcore.AsyncNetworkBackend):
+class _Tunnels(httpcore2.AsyncNetworkBackend):
     def __init__(self, proxy: ProxyRoute, tls: ssl.SSLContext | None) -> None:
         self._proxy, self._tls = proxy, tls
 
-    async def connect_tcp(self, *_: Any, **__: Any) -> httpcore.AsyncNetworkStream:
+    async def connect_tcp(self, *_: Any, **__: Any) -> httpcore2.AsyncNetworkStream:
         return TrioStream(await _open_tunnel(self._proxy, self._tls))
 
 

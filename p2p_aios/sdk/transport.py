@@ -1,7 +1,6 @@
 """JSON-RPC and blobs over HTTP. Errors of the node are raised here again.
 
-httpcore is the part of httpx that sends requests. httpx itself would also load a command line of
-its own, and every `aios` command would wait for it.
+httpcore2 is the part of httpx2 that sends requests. Every `aios` command would wait for the rest.
 """
 
 import json
@@ -11,7 +10,7 @@ from functools import partial
 from math import inf
 from typing import Any, BinaryIO, Final
 
-import httpcore
+import httpcore2
 import trio
 
 from p2p_aios.codec.cid import parse_cid
@@ -50,7 +49,7 @@ Head = tuple[int, dict[bytes, bytes]]
 """Status and headers of an answer."""
 Body = bytes | Callable[[], AsyncIterator[bytes]] | None
 """A function gives the pieces from the beginning, each time that it is called."""
-Failure: Final = (httpcore.TimeoutException, httpcore.NetworkError, httpcore.ProtocolError)
+Failure: Final = (httpcore2.TimeoutException, httpcore2.NetworkError, httpcore2.ProtocolError)
 MethodCall = tuple[str, dict[str, Any]]
 """Method and parameters."""
 
@@ -353,7 +352,7 @@ class Transport:
             yield
         except Failure as error:
             self.credentials.doubt()
-            if isinstance(error, httpcore.ConnectError) and (wrong := tls_fault(self._url, error)):
+            if isinstance(error, httpcore2.ConnectError) and (wrong := tls_fault(self._url, error)):
                 raise wrong from None
             hint = self.proxy.describe("is on the way") if self.proxy else "is the node running?"
             fault = Unavailable(
@@ -361,7 +360,7 @@ class Transport:
                 f"no answer from {self._url} ({_reason(error)}); {hint}",
                 Trait.AGAIN,
             )
-            if not isinstance(error, httpcore.ConnectError | httpcore.ConnectTimeout):
+            if not isinstance(error, httpcore2.ConnectError | httpcore2.ConnectTimeout):
                 # The request was sent. Only the answer is missing.
                 fault.mark(Trait.UNDECIDED)
             raise fault from None
@@ -373,7 +372,7 @@ class Transport:
         body: bytes | AsyncIterator[bytes] | None,
         headers: dict[str, str],
         answer_s_max: float,
-    ) -> AbstractAsyncContextManager[httpcore.Response]:
+    ) -> AbstractAsyncContextManager[httpcore2.Response]:
         given = [(name.encode("ascii"), value.encode("ascii")) for name, value in headers.items()]
         if token := self.credentials.token:
             given.append((b"authorization", bearer_header(token)))
@@ -454,6 +453,6 @@ def _malformed(why: str) -> Unavailable:
 
 
 def _reason(error: Exception) -> str:
-    if isinstance(error, httpcore.ReadTimeout):
+    if isinstance(error, httpcore2.ReadTimeout):
         return "something listens there, but does not answer"
     return str(error) or type(error).__name__

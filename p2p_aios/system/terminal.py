@@ -108,7 +108,7 @@ def log_to_stderr() -> None:
     """Start the log of a contributor or examiner."""
     start_log(PlainFormatter("%(asctime)s %(name)s %(message)s"))
     # Otherwise there would be one line for each request to a node.
-    logging.getLogger("httpx").setLevel(logging.WARNING)
+    logging.getLogger("httpx2").setLevel(logging.WARNING)
 
 
 def escape_python_reports() -> None:

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final
 
-import httpx
+import httpx2
 import trio
 from trio_websocket import WebSocketConnection, open_websocket_url
 
@@ -154,6 +154,6 @@ async def _page_url(port_file: Path) -> str:
         while not (port_file.exists() and port_file.read_text().count("\n")):
             await trio.sleep(POLL_S)
     port = port_file.read_text().splitlines()[0]
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx2.AsyncClient(trust_env=False) as http:
         targets = (await http.get(f"http://127.0.0.1:{port}/json")).json()
     return str(next(each["webSocketDebuggerUrl"] for each in targets if each["type"] == "page"))

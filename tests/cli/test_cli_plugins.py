@@ -128,7 +128,7 @@ PROGRAM = """
 import sys
 from p2p_aios.cli.main import main
 code = main()
-heavy = sorted({"trio", "httpx", "ecdsa", "ray", "numpy", "rich"} & set(sys.modules))
+heavy = sorted({"trio", "httpx2", "ecdsa", "ray", "numpy", "rich"} & set(sys.modules))
 sys.exit(f"loaded {heavy}" if heavy else code)
 """
 

@@ -1,4 +1,4 @@
-import httpcore
+import httpcore2
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -63,7 +63,7 @@ def test_what_is_taken_can_be_asked(text: str) -> None:
     except Invalid as error:
         url = error.code
     if url != "url_malformed":
-        asked = httpcore.URL(url)
+        asked = httpcore2.URL(url)
         assert url == text.rstrip("/")
         assert asked.host
         assert asked.host.decode() in url, "no character is dropped on the way"
@@ -77,5 +77,5 @@ def test_what_is_taken_can_be_asked(text: str) -> None:
 )
 def test_a_sound_url_is_taken_and_leads_to_its_node(scheme, host, port, path) -> None:
     place = (f"[{host}]" if ":" in host else host) + (f":{port}" if port else "")
-    asked = httpcore.URL(parse_url(f"{scheme}://{place}{path}/"))
-    assert asked == httpcore.URL(scheme=scheme, host=host, port=port, target=path or "/")
+    asked = httpcore2.URL(parse_url(f"{scheme}://{place}{path}/"))
+    assert asked == httpcore2.URL(scheme=scheme, host=host, port=port, target=path or "/")

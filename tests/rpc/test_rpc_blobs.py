@@ -6,7 +6,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import Any, BinaryIO
 
-import httpcore
+import httpcore2
 import httpx
 import pytest
 import trio
@@ -83,7 +83,7 @@ async def test_a_blob_is_stored_only_under_its_own_cid() -> None:
 
 async def test_a_file_that_was_cut_off_is_continued(monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[bytes | None] = []
-    request = httpcore.AsyncConnectionPool.stream
+    request = httpcore2.AsyncConnectionPool.stream
 
     def spy(self: Any, verb: str, path: str, **options: Any) -> Any:
         if verb == "GET":
@@ -96,16 +96,16 @@ async def test_a_file_that_was_cut_off_is_continued(monkeypatch: pytest.MonkeyPa
         await copy(self, cid, file)
         if cuts:
             file.truncate(cuts.pop())
-            raise httpcore.ReadError("cut")
+            raise httpcore2.ReadError("cut")
 
-    monkeypatch.setattr(httpcore.AsyncConnectionPool, "stream", spy)
+    monkeypatch.setattr(httpcore2.AsyncConnectionPool, "stream", spy)
     monkeypatch.setattr(Transport, "copy_blob", cut)
     async with serving() as served, Client(served.url) as client:
         file = BytesIO(DATA)
         cid = await client.blobs.put_file(file)
         assert cid == cid_of(DATA)
         back = BytesIO()
-        with pytest.raises(httpcore.ReadError):
+        with pytest.raises(httpcore2.ReadError):
             await client.blobs.get_into(cid, back)
         assert await client.blobs.get_into(cid, back) == len(DATA)
         assert back.getvalue() == DATA

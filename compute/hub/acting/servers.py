@@ -69,10 +69,6 @@ class ServerAtUrl:
 
     def __init__(self, url: str, key: str | None) -> None:
         self._url, self._options = url, httpx_options(url)
-        if (proxy := self._options["proxy"]) is not None:
-            self._options["proxy"] = httpx2.Proxy(
-                str(proxy.url), ssl_context=proxy.ssl_context, headers=dict(proxy.headers)
-            )
         self._headers = {b"accept-encoding": b"identity"}
         if key is not None:
             self._headers[b"authorization"] = bearer_header(key)

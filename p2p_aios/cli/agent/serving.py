@@ -175,7 +175,7 @@ def serve(
     settings = replace(settings, draft=fetch_draft(draft))
     log_to_stderr()
     # The libraries of the protocols may log what a caller has sent.
-    for library in ("mcp", "client", "httpx", "httpx2"):
+    for library in ("mcp", "client", "httpx2"):
         logging.getLogger(library).setLevel(logging.CRITICAL)
     trio.run(_run, agents, settings)
 

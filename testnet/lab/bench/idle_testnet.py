@@ -14,7 +14,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-import httpx
+import httpx2
 
 from compute.cluster.parent_watch import descendants_of
 from p2p_aios.errors import Unavailable, require
@@ -146,7 +146,7 @@ def _invited_worker(shell: _Shell) -> Iterator[None]:
 
 def _embed_by_rpc(shell: _Shell) -> None:
     headers = {"Authorization": f"Bearer {shell.variables['AIOS_TOKEN']}"}
-    with httpx.Client(headers=headers, timeout=CALL_S_MAX, trust_env=False) as client:
+    with httpx2.Client(headers=headers, timeout=CALL_S_MAX, trust_env=False) as client:
 
         def call(method: str, **params: object) -> dict[str, str]:
             body = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}

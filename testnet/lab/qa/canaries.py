@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-import httpx
+import httpx2
 import trio
 
 from compute.batch.api import (
@@ -145,7 +145,7 @@ class CanarySearch:
         for method in ("job.get", "batch.get", "tx.get"):
             calls += [(method, {"id": part.id.hex()}) for part in parts]
         url = f"http://{node.process.host.control_ip}:{RPC_PORT}"
-        async with httpx.AsyncClient(base_url=url, timeout=PATIENCE_S) as http:
+        async with httpx2.AsyncClient(base_url=url, timeout=PATIENCE_S) as http:
             for method, params in calls:
                 message = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
                 answer = await http.post("/", json=message)

@@ -9,7 +9,7 @@ import re
 from statistics import mean, stdev
 from typing import Final
 
-import httpx
+import httpx2
 import pyarrow.csv
 import trio
 
@@ -153,7 +153,7 @@ class ClinicsStory:
         await self._refused("a stranger's key cannot sign in", stranger, "sign_in_not_member")
         rule = "a stranger gets only `/health` and a refusal"
         tls = client_context(folder / "rpc.crt")
-        async with httpx.AsyncClient(base_url=URL, verify=tls, timeout=PATIENCE_S) as http:
+        async with httpx2.AsyncClient(base_url=URL, verify=tls, timeout=PATIENCE_S) as http:
             self._expect(rule, (await http.get("/health")).json(), {"ok": True})
             call = await http.post("/", json={"jsonrpc": "2.0", "id": 1, "method": "rpc.discover"})
             for path in PATHS:

@@ -6,7 +6,7 @@ import signal
 from pathlib import Path
 from typing import Any, Final
 
-import httpx
+import httpx2
 import trio
 
 from compute.contributor.batches.activity import read_activity
@@ -94,7 +94,7 @@ class WorkersStory:
         rpc = find_open_rpc(self._layout, read_plan(self._layout))
         assert rpc is not None
         tls = client_context(rpc.certificate)
-        async with httpx.AsyncClient(base_url=rpc.url, verify=tls, timeout=PATIENCE_S) as http:
+        async with httpx2.AsyncClient(base_url=rpc.url, verify=tls, timeout=PATIENCE_S) as http:
 
             async def call(method: str, **params: Any) -> Any:
                 message = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}

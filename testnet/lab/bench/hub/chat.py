@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-import httpx
+import httpx2
 import trio
 
 from compute.answers.skills import TEXT, Json, array, record
@@ -45,7 +45,7 @@ STORY: Final = record(
 
 @dataclass(frozen=True, slots=True)
 class _TimedHub:
-    http: httpx.AsyncClient
+    http: httpx2.AsyncClient
     model: str
     pid: int
     wall_s: dict[str, float] = field(default_factory=lambda: defaultdict(float))
@@ -71,7 +71,7 @@ async def measure_chat(given: Path | None) -> dict[str, float]:
     with scratch_folder(only_validators(1)) as (layout, plan):  # for its key and its folder
         async with (
             serving_agents(layout, plan, model) as server,
-            httpx.AsyncClient(base_url=server.url, trust_env=False, timeout=ANSWER_S_MAX) as http,
+            httpx2.AsyncClient(base_url=server.url, trust_env=False, timeout=ANSWER_S_MAX) as http,
         ):
             name = (await http.get("/v1/models")).json()["data"][0]["id"]
             hub = _TimedHub(http, name, server.pid)

@@ -14,7 +14,7 @@ import re
 from typing import Any, Final
 from urllib.parse import urljoin
 
-import httpx
+import httpx2
 import trio
 
 from p2p_aios.ledger.registry.records import COMMITTEES, epoch_key
@@ -83,7 +83,7 @@ async def load_page(url: str) -> tuple[int, int]:
     """
     found = [f"{url}/"]
     size = 0
-    async with httpx.AsyncClient(trust_env=False) as http:
+    async with httpx2.AsyncClient(trust_env=False) as http:
         for each in found:
             async with http.stream("GET", each) as answer:
                 text = (await answer.aread()).decode()
