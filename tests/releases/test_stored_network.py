@@ -106,9 +106,7 @@ def test_the_open_batch_ends_and_pays_no_part_twice(said):
 
 def test_the_rule_approves_an_ordinary_request(said):
     study = said["again"]
-    again, then = collect(study, "again"), said["results"]["cohort"]
-    assert again["facts"]["rows"] == then["facts"]["rows"]
-    assert again["tables"]["numbers"] == nearly(then["tables"]["numbers"])
+    assert missing(nearly(said["results"]["cohort"]), collect(study, "again")) == []
     for site in SITES:
         (decision,) = find_request(site, study)["decisions"]
         assert decision["by"].startswith(f"rule {said['printed'][site]['rules'][0]['id']}")
