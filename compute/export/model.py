@@ -90,16 +90,10 @@ class AllowedFamily:
 
     @property
     def recipe(self) -> Any:
-        """Of a PyTorch module. This and `lora` are what 0.12.0 had in place of `recipe_of`."""
+        """The recipe of a PyTorch module. None for any other model."""
         from compute.models.pytorch.state import ModuleRecipe
 
         return self.recipe_of(ModuleRecipe)
-
-    @property
-    def lora(self) -> Any:
-        from compute.models.lora.recipe import LoraRecipe
-
-        return self.recipe_of(LoraRecipe)
 
     def recipe_of(self, kind: type[_Recipe]) -> _Recipe | None:
         """For the code of one family: None for a model of another. Raises as `decode_recipe`."""

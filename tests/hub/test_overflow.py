@@ -8,6 +8,7 @@ from safetensors.numpy import load_file, save_file
 from compute.answers.api import Engine
 from compute.exact.quantize import INT32_MAX, quantize
 from compute.features.api import transform
+from compute.models.lora.recipe import LoraRecipe
 from compute.models.lora.scoring import LoraScorer
 from compute.pretrained.api import open_base, open_pretrained
 from tests.compute.pretrained.tiny import write_pretrained
@@ -41,7 +42,7 @@ def test_a_test_row_that_overflows_gets_the_highest_loss(pretrained):
     table = pa.table({"messages": [chat("#", "b"), chat("a", "b")]})
     x, scorer = (
         quantize(transform(model.features, table)),
-        LoraScorer(model.family.lora, pretrained),
+        LoraScorer(model.family.recipe_of(LoraRecipe), pretrained),
     )
     scores = scorer.outputs(model.parameters, x, is_kept=True)
     assert scores[0].tolist() == [INT32_MAX, 0]

@@ -138,7 +138,7 @@ def test_transformers_classifies_as_the_exact_pass(libraries, tmp_path, kind):
             adapted, write_adapter(tmp_path / "adapter", model)
         )
     assert model.family.recipe is None
-    head = model.family.lora.split(model.parameters)
+    head = model.family.recipe_of(LoraRecipe).split(model.parameters)
     for row, text in enumerate(table["text"].to_pylist()[:4]):
         ids = torch.tensor([coder(text)["input_ids"]])
         with torch.no_grad():
