@@ -43,16 +43,14 @@ docs: setup
 bench name *arguments: setup
     {{ bin }}/uv run aios bench {{ name }} {{ arguments }}
 
-# Write tests/releases/data/COMMIT, what a release stores, and the lock of its formats. `same` is left out
-freeze-release commit="HEAD" *same:
+# Write tests/releases/data/COMMIT, what a release stores, with these makers, and the lock of its formats
+freeze-release commit *makers:
     #!/usr/bin/env bash
     set -euo pipefail
     name=$(git rev-parse --short=7 --verify {{ quote(commit + "^{commit}") }})
     data=tests/releases/data/$name
     [ -z "$(git ls-files "$data")" ] || { echo "$data is frozen already" >&2; exit 1; }
-    {{ bin }}/python -m tests.releases.old_program "$name" tests.releases.freezing "$data" {{ same }}
-    for maker in trained studied averaged bought brought; do
-        [[ " {{ same }} " != *" $maker "* ]] || continue
+    for maker in {{ makers }}; do
         {{ bin }}/python -m tests.releases.old_program "$name" "tests.releases.$maker" "$data"
     done
     lock=$({{ bin }}/python -m tests.releases.old_program "$name" tests.releases.formats.describe)
