@@ -64,8 +64,6 @@ class OpenedModel(ABC):
     """Its registered name, which `open_model` and `load_spec` fill in."""
     version: int = 1
     """Of the format."""
-    oldest_version: int | None = None
-    """An earlier one in which older workers can run it, perhaps with other last digits."""
     embedding: EmbeddingRule | None = None
     image: ImageFeature | ImageShaping | None = None
     """How its images are read, if it takes such."""
@@ -133,7 +131,7 @@ class OpenedModel(ABC):
 
     @property
     def pools_last(self) -> bool:
-        """Whether its rule of embedding takes the last token, which AIOS 0.14 cannot read."""
+        """Whether its rule of embedding takes the last token."""
         return self.embedding is not None and self.embedding.pooling is Pooling.LAST
 
     @property

@@ -152,7 +152,6 @@ class OnnxModel(OpenedModel):
             format=AGENT_FORMAT,
             blobs=(blob, *encode_graph(graph)),
             version=version,
-            oldest_version=version,
             graph_version=graph_version,
             image=beside.shaping,
             files=beside.files,
@@ -188,10 +187,7 @@ class OnnxModel(OpenedModel):
         document = read_document(blob := encode_document(replace(self.document, encoder=encoder)))
         model = self.with_fields(document=document, blobs=(blob, *self.blobs[1:]))
         terms = replace(self.terms, result_bytes=4 * encoder.width)
-        return model.with_terms(terms).with_version(VERSION)
-
-    def with_version(self, version: int) -> Self:
-        return self.with_fields(version=version, oldest_version=version)
+        return model.with_terms(terms).with_fields(version=VERSION)
 
     def with_fields(self, **fields: Any) -> Self:
         model = replace(self, **fields)

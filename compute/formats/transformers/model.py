@@ -73,9 +73,7 @@ class TransformersModel(OpenedModel):
         if recorded and recorded.base and pretrained.with_id(recorded.base.id):
             # The same files may have several names.
             return replace(model, base=recorded.base)
-        if skill in (Skill.CLASSIFY, Skill.RERANK) or (rule and model.pools_last):
-            return model  # Version 1 has no heads, and no such pooling.
-        return replace(model, oldest_version=pretrained.oldest_arithmetic)
+        return model
 
     @classmethod
     def load(cls, spec: EngineSpec, blobs: tuple[bytes, ...], allowed: AllowedBases | None) -> Self:
