@@ -24,7 +24,7 @@ from p2p_aios.types.protection import NO_PROTECTION, Protection
 from tests.compute.export.training import TEST, TRAIN, data_of, play_round, register_worker
 from tests.ledger.world import key
 from tests.rpc import world
-from tests.rpc.world import BOB, WORKER, make_blocks
+from tests.rpc.world import BOB, PEER, WORKER, make_blocks
 
 HOSPITALS = [key(f"hospital {number}").address for number in range(6)]
 NAMED = [f"--contributor={format_address(address)}" for address in HOSPITALS]
@@ -237,13 +237,17 @@ def test_a_regression_is_cancelled_and_continued(run, node):
 def test_who_cannot_take_part(run, node):
     node.call(world.register_worker, node.backend)
     new(run)
-    named = [format_address(key.address) for key in (WORKER, BOB)]
-    edit("contributors = []", f"contributors = {named}")
     _, said = submit(run)
     assert "protection: clip 4, noise 0.25: no guarantee" in said
     assert "can take part: nobody" in said
     assert f"must update AIOS and join again: {short_address(WORKER.address)}" in said
-    assert f"have not joined: {short_address(BOB.address)}" in said
+    old, *absent = (format_address(key.address) for key in (WORKER, BOB, PEER))
+    edit("contributors = []", f"contributors = {[old, absent[0]]}")
+    error = run("learn", "submit", "task.toml", "--key", "alice", "--json").json["error"]
+    assert (error["code"], f"{old} must install" in error["message"]) == ("worker_unfit", True)
+    edit(old, absent[1])
+    _, said = submit(run)
+    assert short_address(BOB.address) in said.partition("have not joined: ")[2]
 
 
 @pytest.fixture
