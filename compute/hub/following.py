@@ -39,7 +39,7 @@ from p2p_aios.ledger.agents.records import NAME
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.governance.queries import GetChannel, get_channel
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.chapters import require_newest
+from p2p_aios.sdk.chapters import describe_unadopted
 from p2p_aios.system.files import try_lock
 from p2p_aios.types.agents import RenewAgent
 from p2p_aios.units import Height
@@ -176,13 +176,7 @@ async def open_registered(
 
 async def _find_undisputable(client: Client) -> str | None:
     """Say why the chain cannot judge new answers. The hub still runs, to collect its vouchers."""
-    try:
-        await require_newest(client, "an answer with a bond", NAME)
-    except Invalid as fault:
-        if fault.code != "unknown_action":
-            raise
-        return fault.message
-    return None
+    return await describe_unadopted(client, "an answer with a bond", NAME)
 
 
 @contextmanager

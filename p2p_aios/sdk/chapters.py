@@ -23,13 +23,18 @@ async def require_newest(client: Client, what: str, *chapters: str) -> None:
 
     what: the new work, such as "a batch".
     """
+    if why := await describe_unadopted(client, what, *chapters):
+        raise Invalid("unknown_action", why)
+
+
+async def describe_unadopted(client: Client, what: str, *chapters: str) -> str | None:
+    """Say which newest versions the chain lacks, and how it gets them. None if it has all."""
     active = await _read_versions(client)
     missing = [name for name in chapters if active.get(name, 0) < _NEWEST[name]]
-    if missing:
-        needs = " and ".join(f"version {_NEWEST[name]} of {name}" for name in missing)
-        raise Invalid(
-            "unknown_action", f"{what} needs {needs}, which this chain has not adopted. {ADOPTING}"
-        )
+    if not missing:
+        return None
+    needs = " and ".join(f"version {_NEWEST[name]} of {name}" for name in missing)
+    return f"{what} needs {needs}, which this chain has not adopted. {ADOPTING}"
 
 
 def describe_outdated(role: Literal["worker", "site", "validator"], names: Iterable[str]) -> str:

@@ -30,6 +30,8 @@ from tests.docs.typed_commands import (
 from tests.rpc.world import ALICE
 from tests.sources import DOCUMENTS, PACKAGES, ROOT, python_files, shown
 
+PAGES = [page for page in DOCUMENTS if page.name != "CHANGELOG.md"]
+"""The changelog must name what is gone."""
 WITH_COMMANDS = ("README.md", "docs/start/", "docs/reference/commands/")
 """Documents that must name commands. If none is found there, the search is broken."""
 VARIABLE = re.compile(r"(?<![A-Z_])AIOS_[A-Z_]*[A-Z]\b")
@@ -53,11 +55,9 @@ OF_TESTS = {
     "--subjects",
 }
 """Variables and options that only the tests read."""
-FORMER_PACKAGES = {("compute", "cli")}
-"""Names that look like keys of the configuration."""
 
 
-@pytest.mark.parametrize("page", DOCUMENTS, ids=shown)
+@pytest.mark.parametrize("page", PAGES, ids=shown)
 def test_documented_commands_exist(page: Path) -> None:
     text = page.read_text()
     assert faults_of_commands(text) == {}
@@ -100,7 +100,7 @@ def test_the_commands_on_the_explorers_pages_can_be_typed() -> None:
         assert fault_in(words, is_whole=True) is None, path
 
 
-@pytest.mark.parametrize("page", DOCUMENTS, ids=shown)
+@pytest.mark.parametrize("page", PAGES, ids=shown)
 def test_documented_options_exist(page: Path) -> None:
     """Those that stand alone in the prose, as in: `--json` makes every command print JSON."""
     text = page.read_text()
@@ -112,7 +112,7 @@ def test_documented_options_exist(page: Path) -> None:
 
 def test_variables_are_those_that_are_read() -> None:
     read = {name for path in python_files(*PACKAGES) for name in VARIABLE.findall(path.read_text())}
-    told = {name for page in DOCUMENTS for name in VARIABLE.findall(page.read_text())}
+    told = {name for page in PAGES for name in VARIABLE.findall(page.read_text())}
     listed = {name for row in reference_rows("Environment variables") for name in spans_in(row[0])}
     assert told <= read | OF_TESTS, "nobody reads these"
     assert read - listed == INTERNAL, "the reference lists every one that people may set"
@@ -135,10 +135,10 @@ def is_in_module(path: tuple[str, ...]) -> bool:
     return exists and path not in CONFIGURATION
 
 
-@pytest.mark.parametrize("page", DOCUMENTS, ids=shown)
+@pytest.mark.parametrize("page", PAGES, ids=shown)
 def test_documented_configuration_is_known(page: Path) -> None:
     tables = {path[:-1] for path in CONFIGURATION}
-    assert keys_in(page.read_text()) - CONFIGURATION.keys() - tables - FORMER_PACKAGES == set()
+    assert keys_in(page.read_text()) - CONFIGURATION.keys() - tables == set()
 
 
 def test_the_check_of_keys_sees() -> None:

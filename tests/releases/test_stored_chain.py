@@ -34,10 +34,9 @@ def frozen(request: pytest.FixtureRequest, tmp_path: Path) -> Frozen:
     return thaw(tmp_path / "frozen", request.param)
 
 
-def test_each_release_with_a_lock_has_a_chain() -> None:
-    locks = sorted(Path(__file__).parent.glob("surface-*.txt"))
-    assert [lock.stem.removeprefix("surface-") for lock in locks] == RELEASES
-    assert {"023ca4c", "a583132"} <= set(RELEASES)
+def test_no_stored_chain_is_missed() -> None:
+    """The chains of 0.15.0 are replayed in `tests/live/test_released_*.py`."""
+    assert RELEASES == ["023ca4c", "381bba5", "4e71361", "4f8ecd7", "a583132"]
 
 
 async def test_the_chain_has_every_action_of_its_release(frozen: Frozen) -> None:
