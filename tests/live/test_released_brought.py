@@ -38,7 +38,7 @@ from tests.releases.studied.network import (
     wait_for,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]  # The stored deadlines run during the start.
 
 
 @pytest.fixture(scope="module", params=RELEASES)

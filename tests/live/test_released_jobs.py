@@ -42,7 +42,7 @@ from tests.releases.studied.network import (
     wait_for,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]  # The stored deadlines run during the start.
 
 IN_ONE_PART = "--part-rows 6 --window 1200 --yes"
 GUEST_BOND = 3200

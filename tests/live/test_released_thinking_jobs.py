@@ -16,7 +16,7 @@ from tests.releases.extended.stored import BATCHES, PUBLIC, RELEASE, RESUMED, TY
 from tests.releases.packing import missing
 from tests.releases.studied.network import FOUNDER, RESEARCHER, aios, running_node
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.large]  # The stored deadlines run during the start.
 
 
 @pytest.fixture(scope="module", autouse=True)
