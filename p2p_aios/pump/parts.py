@@ -20,9 +20,6 @@ _INTEGER_DIGITS: Final = 18
 """Decimal numbers with so many digits are stored as integers."""
 _LONG_ROW_BYTES: Final = 1 << 20
 """Longer rows get no statistics, for which the writer would keep several copies of a value."""
-_WRITER: Final = b"parquet-cpp-arrow version 26.0.1"
-"""The writer that each file names, and whose bytes it has. Another name would give the same rows
-other CIDs, and a privacy budget would not recognize them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,18 +74,12 @@ def encode_rows(rows: "pa.Table") -> memoryview:
         output,
         compression="zstd",
         compression_level=_LEVEL,
-        data_page_version="1.0",
         use_dictionary=False,
         column_encoding={each.name: _DELTA for each in rows.schema if _is_integer(each.type)},
         store_decimal_as_integer=True,
         write_statistics=rows.nbytes < _LONG_ROW_BYTES * max(1, rows.num_rows),
     )
-    file = memoryview(output.getvalue()).cast("B")
-    footer = file[-8 - int.from_bytes(file[-8:-4], "little") :]
-    writer = f"parquet-cpp-arrow version {pa.cpp_version}".encode()
-    start = bytes(footer).rindex(writer)
-    footer[start : start + len(writer)] = _WRITER
-    return file
+    return memoryview(output.getvalue())
 
 
 def _is_integer(kind: "pa.DataType") -> bool:

@@ -23,6 +23,14 @@ def test_records_keep_values_and_lines(tmp_path, monkeypatch, block, encoding, i
     assert (loaded.table.to_pylist(), loaded.lines.tolist()) == (ROWS, lines)
 
 
+def test_the_numbers_that_python_writes_are_read(tmp_path):
+    path = tmp_path / "rows.json"
+    path.write_text(json.dumps([{"x": float("nan"), "id": 10**22 + 1}, {"x": 1.5, "id": 2}]))
+    table = load_table(path).table
+    assert table["x"][1].as_py() == 1.5
+    assert str(table["id"][0].as_py()) == str(10**22 + 1)
+
+
 @pytest.mark.parametrize(
     "text",
     ["[", "[]", "[1]", '[{"a":1}', '[{"a":1},]', '[{"a":1}{"a":1}]', '[{"a":1}]\n[{"a":1}]',
