@@ -34,7 +34,7 @@ BY_CODE = {
     "compute/sdk/buying/core/following.py": "a job's record says how it has ended",
     "compute/sdk/buying/core/transactions.py": "a receipt's code, or the same at admission",
     "compute/sdk/buying/signed.py": "a job's record says that it was paid unchecked",
-    "compute/service/course.py": "names the remedy if nobody offers confidential work",
+    "compute/service/course.py": "waits, or names the remedy, if nobody offers the work",
     "compute/pretrained/bases.py": "names --model as the remedy for a missing model",
     "p2p_aios/ledger/compute/confidential/closing.py": "a job's record says that it is cancelled",
     "testnet/ensemble/stranded.py": "the code of a node's problem, which has no traits",

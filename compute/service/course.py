@@ -80,6 +80,8 @@ _OUTDATED: Final = (
     "only a finished job has a result",
 )
 """Words of the notes that are wrong once the rows are saved. AIOS 0.13.1 wrote the last."""
+_UNOFFERED: Final = ("no_worker", "base_not_accepted")
+"""A job waits for these after a restart, when workers and validators may be starting too."""
 _T = TypeVar("_T")
 
 
@@ -209,7 +211,10 @@ class ServedJob:
         while True:
             try:
                 return await step()
-            except Unavailable as fault:
+            except (Invalid, Unavailable) as fault:
+                is_awaited = self._is_resumed and fault.code in _UNOFFERED
+                if isinstance(fault, Invalid) and not is_awaited:
+                    raise
                 has_begun = self._is_resumed or self._job.state is NodeJobState.RUNNING
                 self._given_up_s = min(self._given_up_s, trio.current_time() + PATIENCE_S)
                 if not has_begun or trio.current_time() > self._given_up_s:

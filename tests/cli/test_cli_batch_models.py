@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from compute.batch.api import choose_model
+from compute.engines import list_engines
 from compute.exact.parameters import write_parameters
 from compute.features.encoding import encode_features
 from compute.sdk.batches import BatchTask, open_batch
@@ -23,6 +24,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.sdk import Client
 from p2p_aios.tables.s3 import local_copy, upload
 from p2p_aios.types.audit import PartFinding
+from p2p_aios.types.engines import ListEngines
 from p2p_aios.types.legacy_batches import released_model
 from p2p_aios.types.membership import AcceptInvitation, acceptance_digest
 from p2p_aios.types.model_records import ImportModel
@@ -121,7 +123,7 @@ async def test_members_run_a_batch_on_their_allowance(tmp_path):
         ticket = await invite(solo, "West Clinic")
         proof = ticket.sign_digest(acceptance_digest(solo.chain_id, site.address))
         await solo.transactions.submit_own(site, AcceptInvitation(ticket.public_key, proof), 0)
-        await solo.finalize()
+        await solo.act((VALIDATOR, ListEngines(list_engines())))
         work = partial(contribute, served.url, site, None, tmp_path / "w", batches=BatchConsent())
         for task in (solo.run, work, pass_audits):
             nursery.start_soon(task)

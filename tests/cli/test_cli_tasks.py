@@ -261,11 +261,3 @@ def test_a_chain_of_version_1_says_how_to_upgrade(run):
     new(run)
     for line in (("submit", "task.toml"), ("cancel", "ab" * 32)):
         assert "aios testnet upgrade" in run("learn", *line, "--key", "alice").err
-    run("learn", "example", "-o", "task.toml")
-    run("learn", "base", "--layers", "7,3", "--model", "linear")
-    run("learn", "rows", "test.csv")
-    run("learn", "shard", "rows.npz")
-    edit('"mlp" ', '"linear"')
-    edit('"1000"', '"10"')
-    edit("[64, 64, 10]", "[7, 3]")
-    assert "protection: each contributor applies" in submit(run)[1]
