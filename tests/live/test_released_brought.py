@@ -16,7 +16,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.units import AIOS
 from tests.live.aios_here import AiosHere
 from tests.releases.bought.members import buyer, read_account, working
-from tests.releases.bought.service import call, finish_job, read_rpc
+from tests.releases.bought.service import adopt_chapters, call, finish_job, read_rpc
 from tests.releases.bought.stored import NODE_CONFIG, read_output, unpacked
 from tests.releases.brought.orders import (
     ARCHIVE,
@@ -134,6 +134,7 @@ def test_the_service_finishes_its_confidential_batch(said, monkeypatch):
 
 def test_the_agent_answers_as_it_did_and_keeps_its_bond_in_disputes(said):
     disputer = AiosHere({"AIOS_HOME": os.path.abspath(RESEARCHER)})
+    adopt_chapters()  # Until then, an agent with a bond signs no answer.
     ask_agent("today.json")
     then, now = (json.loads(Path(file).read_text()) for file in ("answer.json", "today.json"))
     assert now["output"] == then["output"]

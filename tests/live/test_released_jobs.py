@@ -23,6 +23,7 @@ from tests.releases.bought.members import (
 )
 from tests.releases.bought.orders import BATCHES, IN_THREE_PARTS, SEARCH, TRAININGS
 from tests.releases.bought.service import (
+    adopt_chapters,
     call,
     call_api,
     download,
@@ -72,13 +73,7 @@ def said(release, tmp_path_factory):
 def adopted(said):
     """The chain has adopted all chapters that are newer, as new work needs."""
     del said
-
-    def read_epoch() -> int:
-        return call("node.status")["epoch"]
-
-    epoch = read_epoch() + 4
-    if aios(FOUNDER, f"chapter upgrade --epoch {epoch}"):
-        wait_for(lambda: read_epoch() >= epoch)
+    adopt_chapters()
     wait_for(has_engines)
 
 

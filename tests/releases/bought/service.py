@@ -5,7 +5,7 @@ import tomllib
 import httpx
 
 from tests.releases.bought.stored import NODE_CONFIG
-from tests.releases.studied.network import WAIT_S_MAX, wait_for
+from tests.releases.studied.network import FOUNDER, WAIT_S_MAX, aios, wait_for
 
 API_KEYS = {name: f"the-api-key-of-{name}" for name in ("alice", "bob")}
 """Only the first has files and batches."""
@@ -38,6 +38,13 @@ def call(method: str, schema: int = 4, **params):
     answer = wait_for(ask)
     assert "result" in answer, answer
     return answer["result"]
+
+
+def adopt_chapters() -> None:
+    """Vote for all chapters that are newer, and wait until the chain follows them."""
+    epoch = call("node.status")["epoch"] + 4
+    if aios(FOUNDER, f"chapter upgrade --epoch {epoch}"):
+        wait_for(lambda: call("node.status")["epoch"] >= epoch)
 
 
 def call_api(method: str, path: str, owner: str = "alice", **more) -> httpx.Response:
