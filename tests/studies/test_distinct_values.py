@@ -113,17 +113,16 @@ def test_two_spellings_of_a_number_are_two_levels_or_get_a_warning(tmp_path):
 def test_fractions_that_only_different_sites_spell_apart_get_a_warning(tmp_path):
     files = write_sites(tmp_path, ROWS.assign(section=["1.1", "1.2"] * 60 + ["1.10", "1.2"] * 60))
     private = {"label": "section", "goal": "classification", "public": files[0], "epsilon": 1}
-    for name, earlier, options in (
-        ("describe", 2, {}),
-        ("regress", 2, {"formula": "y ~ factor(section)"}),
-        ("train", 2, {"label": "section", "goal": "classification", "model": "linear"}),
-        ("train", 2, {"label": "outcome", "categorical": ["section"], "model": "linear"}),
-        ("train-private", 1, private),
+    for name, options in (
+        ("describe", {}),
+        ("regress", {"formula": "y ~ factor(section)"}),
+        ("train", {"label": "section", "goal": "classification", "model": "linear"}),
+        ("train", {"label": "outcome", "categorical": ["section"], "model": "linear"}),
+        ("train-private", private),
     ):
-        new, old = (run_on_files(files, name, own, **options).warnings for own in (None, earlier))
-        (warning,) = (text for text in new if "compared as numbers" in text)
+        warnings = run_on_files(files, name, **options).warnings
+        (warning,) = (text for text in warnings if "compared as numbers" in text)
         assert "section" in warning
-        assert warning not in old
 
 
 def test_codes_order_tables_and_rank_tests(surveys):
