@@ -36,7 +36,8 @@ from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.node import open_network
 
 async def main():
-    async with open_network(NetworkConfig(b"\\x05" * 32, bytes.fromhex(sys.argv[1]))) as network:
+    config = NetworkConfig(b"\\x05" * 32, bytes.fromhex(sys.argv[1]), discovers=True)
+    async with open_network(config) as network:
         penalties = []
         network.host.penalize = lambda *told: penalties.append(told)
         # One write, so one read: an unbuffered print sends the end of the line by itself.
