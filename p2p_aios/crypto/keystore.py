@@ -21,7 +21,6 @@ from p2p_aios.system.refusal import reason
 
 KEYSTORE_BYTES_MAX: Final = 16 * 1024
 """Size limit of a key file."""
-MODE: Final = 0o600
 _ENCRYPTED: Final = b"-----BEGIN ENCRYPTED PRIVATE KEY-----"
 
 

@@ -1,9 +1,7 @@
 """The chapters of AIOS. Their order is part of the protocol: each block runs them in this order."""
 
-from dataclasses import replace
 from typing import Final
 
-from p2p_aios.codec import schema
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.agents.chapter import (
     AGENT_CHAPTER,
@@ -29,8 +27,6 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.chapter import SCORES
 from p2p_aios.ledger.storage.chapter import STORAGE
 from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER, STUDY_CHAPTER_2
-from p2p_aios.types.activation import Edition
-from p2p_aios.types.membership import MembershipParameters
 
 CHAPTERS: Final = (
     REGISTRY,
@@ -80,12 +76,3 @@ CLOSED_EDITIONS: Final = tuple(
     if edition in FIRST_EDITIONS or edition.chapter == MEMBERSHIP.name
 )
 """What a new chain follows if only admitted accounts may validate and contribute."""
-
-
-def closed_editions(parameters: MembershipParameters) -> tuple[Edition, ...]:
-    """`CLOSED_EDITIONS` with these parameters, as for a private network."""
-    encoded = schema.encode(parameters)
-    return tuple(
-        replace(edition, parameters=encoded) if edition.chapter == MEMBERSHIP.name else edition
-        for edition in CLOSED_EDITIONS
-    )

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import trio
 
-from p2p_aios.crypto.keys import format_address, parse_address
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.datasets.queries import ListDatasets, list_datasets
 from p2p_aios.ledger.learning.models import ListModels, list_models
@@ -20,7 +20,7 @@ from p2p_aios.ledger.studies.queries import ListStudies, list_studies
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.names import remember_names
 from p2p_aios.types.membership import MemberRole
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import Hash
 
 NAMES_S: Final = 60.0
 """How often a process that runs for long reads the names again."""
@@ -60,13 +60,6 @@ async def keep_names(client: Client) -> None:
         except* Invalid, Unavailable:
             pass  # Names are only for people, and a proxy may block WebSockets.
         await trio.sleep(NAMES_S)
-
-
-async def resolve_member(client: Client, text: str, role: MemberRole | None = None) -> Address:
-    """An address, or the name of a member. Raises as `find_member` and `parse_address`."""
-    if text.lower().startswith("aios1"):
-        return parse_address(text)
-    return find_member(await learn_names(client), text, role).account
 
 
 def find_member(

@@ -16,7 +16,6 @@ from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import current, open_session
 from p2p_aios.cli.worker import joining
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.node.config import load_config
 from p2p_aios.node.founding import peer_address, read_document
 from p2p_aios.node.identity import load_genesis
@@ -29,6 +28,7 @@ from p2p_aios.types.compute import JobKind
 from p2p_aios.types.membership import MemberRole, MembershipParameters
 from testnet.folder.ports import choose_ports
 from tests.cli.test_cli_network import refusal
+from tests.ledger.membership.closed import closed_editions
 from tests.node.entries import entry_of
 from tests.rpc import world
 

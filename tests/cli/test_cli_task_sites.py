@@ -12,7 +12,6 @@ from compute.exact.parameters import write_parameters
 from compute.export.descriptions import short_address
 from compute.planning.taskfile import read_task
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.solo.rounds import play_round
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
@@ -29,6 +28,7 @@ from p2p_aios.types.model import count_parameters
 from p2p_aios.types.sites import DescribeSite
 from tests.cli.test_cli_tasks import new, tables  # noqa: F401
 from tests.compute.export.training import register_worker, train_on_chain
+from tests.ledger.membership.closed import closed_editions
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, VALIDATOR, WORKER
 

@@ -13,12 +13,12 @@ import trio
 
 from compute.hub import server, strangers
 from compute.hub.access import ApiKey
-from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.sdk import Client
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.system.children import python_command
 from p2p_aios.types.membership import MembershipParameters
 from tests.hub.serving import agents_of, open_hub
+from tests.ledger.membership.closed import closed_editions
 from tests.rpc.serving import serving
 from tests.rpc.world import GENESIS, VALIDATOR
 

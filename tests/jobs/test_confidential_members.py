@@ -7,7 +7,6 @@ import pytest
 
 from compute.sdk.batches import DisputeOutcome
 from p2p_aios.crypto.keystore import generate_key
-from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.membership import (
@@ -23,6 +22,7 @@ from tests.compute.export.training import TEST, export
 from tests.jobs import network
 from tests.jobs.buying import alice
 from tests.jobs.confidential import Purchase, terms_for
+from tests.ledger.membership.closed import closed_editions
 
 pytestmark = pytest.mark.slow
 

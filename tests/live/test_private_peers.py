@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.chapters import CLOSED_EDITIONS, closed_editions
+from p2p_aios.ledger.chapters import CLOSED_EDITIONS
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.host import open_host
 from p2p_aios.network.identity import format_peer, parse_address, peer_id_of
@@ -25,6 +25,7 @@ from p2p_aios.types.activation import AdoptChapter
 from p2p_aios.types.membership import ClaimNode, DecideMembership, MembershipParameters
 from p2p_aios.types.registry import peer_claim
 from p2p_aios.types.request import GetStatus, encode_request
+from tests.ledger.membership.closed import closed_editions
 from tests.live.rpc_here import open_rpc_here
 from tests.node.founders import ALICE, Founders, key
 

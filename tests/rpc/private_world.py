@@ -8,7 +8,6 @@ from dataclasses import replace
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.explorer.files import explorer_routes
-from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.sdk.credentials import ClientAccess
 from p2p_aios.sdk.transport import Transport
@@ -23,6 +22,7 @@ from p2p_aios.types.membership import (
 )
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount, Millis
+from tests.ledger.membership.closed import closed_editions
 from tests.rpc.serving import DEFAULT, Served, serving
 from tests.rpc.world import ALICE, GENESIS, VALIDATOR
 

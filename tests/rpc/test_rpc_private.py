@@ -21,7 +21,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import AiosError
-from p2p_aios.ledger.chapters import RULEBOOK, closed_editions
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.node.work import cards
 from p2p_aios.provenance.order import CheckingOrder
@@ -41,6 +41,7 @@ from p2p_aios.types.activation import AdoptChapter
 from p2p_aios.types.membership import MembershipParameters, RevokeInvitation
 from p2p_aios.types.sign_in import UNTOLD_CHAIN, SignInRequest, SignInStatement
 from p2p_aios.units import ZERO_HASH, Amount, Epoch
+from tests.ledger.membership.closed import closed_editions
 from tests.rpc.private_world import invite, remove, serving_members, token_of
 from tests.rpc.serving import DEFAULT, forever
 from tests.rpc.world import ALICE, BOB, GENESIS, OWNER, VALIDATOR, WORKER, make_blocks

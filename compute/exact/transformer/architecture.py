@@ -164,13 +164,6 @@ class Architecture:
         )
 
     @property
-    def has_head_norms(self) -> bool:
-        """Whether each head of queries and keys gets an RMS norm."""
-        return self.is_decoder and any(
-            name.endswith("q_norm.weight") for name in self.outline.shapes
-        )
-
-    @property
     def has_relative_bias(self) -> bool:
         """Whether the scores of attention get a bias for the distance of their tokens."""
         return self.variant == "mpnet"
@@ -186,7 +179,9 @@ class Architecture:
         is_extended = self.is_decoder and (self.outline.is_extended or self.has_later_types)
         if self.is_gguf:
             return EXTENDED_GGUF_VERSION if is_extended else GGUF_VERSION
-        return EXTENDED_VERSION if is_extended else oldest_arithmetic_of(self.variant)
+        if is_extended:
+            return EXTENDED_VERSION
+        return 1 if self.variant in ("", "bert", "distilbert", "llama") else 2
 
     @property
     def token_bytes(self) -> int:
@@ -279,11 +274,6 @@ class Architecture:
             **{f"{name}.bias": shape[:1] for name, shape in biased.items()},
             **({RELATIVE_BIAS: (RELATIVE_BUCKETS, self.heads)} if self.has_relative_bias else {}),
         }
-
-
-def oldest_arithmetic_of(model_type: str) -> int:
-    """As `Architecture.oldest_arithmetic`, for a recipe whose base need not be at hand."""
-    return 1 if model_type in ("", "bert", "distilbert", "llama") else 2
 
 
 @lru_cache(maxsize=16)

@@ -108,7 +108,6 @@ _SECONDS: Final = _option("seconds", float, "Length of the measurement.", min=1)
 _LARGEST: Final = _option("largest", int, "Largest size to measure.", min=1)
 _MEGABYTES: Final = _option("megabytes", int, "Size of the file.", min=1)
 _BESIDE: Final = _beside("Also measure this source of another version.")
-_BANKING: Final = _data("Has the folder banking77.")
 _ENCODER: Final = _option("encoder", str, "Default: all-MiniLM-L6-v2.", metavar="MODEL")
 _ENVIRONMENTS: Final = _option(
     "environments",

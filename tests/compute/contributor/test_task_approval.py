@@ -25,7 +25,7 @@ from compute.sdk.contributing import Consent, contribute
 from compute.sdk.learning import TaskWishes, draft_task
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid
-from p2p_aios.ledger.chapters import FIRST_EDITIONS, closed_editions
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.learning.approvals import TASK_DECISIONS
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.lookup import read_task, read_worker
@@ -52,6 +52,7 @@ from tests.compute.contributor.test_standalone import (
 )
 from tests.compute.export.training import TEST, TRAIN, register_worker
 from tests.compute.lesson import examine
+from tests.ledger.membership.closed import closed_editions
 from tests.ledger.world import key
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER

@@ -14,7 +14,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapter import Rule
-from p2p_aios.ledger.chapters import RULEBOOK, closed_editions
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.records import WORKERS as WORKER_RECORDS
 from p2p_aios.ledger.governance.lifecycle import ProposalState
 from p2p_aios.ledger.learning.pricing import price_of_work
@@ -49,6 +49,7 @@ from p2p_aios.types.registry import SetBeaconAnchor, peer_claim
 from p2p_aios.types.studies import StudyStatus
 from p2p_aios.units import FIXED_ONE
 from tests.ledger.governance.voting import DAO, DaoWorld
+from tests.ledger.membership.closed import closed_editions
 from tests.ledger.membership.test_membership import WORK, places_of, vote
 from tests.ledger.studies.sites import OFFER, request
 from tests.ledger.world import (
