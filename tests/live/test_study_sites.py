@@ -112,7 +112,8 @@ async def expect_end(client, id, code):
 async def refuse_strangers_and_pairs(client):
     with pytest.raises(Invalid, match="study_not_offered"):
         await submit_study(client, STRANGER, ORDER, SITES)
-    await client.send_and_wait(STRANGER, replace(OFFER, submitters=(ANALYST.address,)))
+    offer = replace(OFFER, kinds=(ORDER.kind,), submitters=(ANALYST.address,))
+    await client.send_and_wait(STRANGER, offer)
     for named, code in (
         ([*SITES, StudySite(STRANGER.address, "stranger")], "unknown_partner"),
         (SITES[:2], "two_sites_not_allowed"),

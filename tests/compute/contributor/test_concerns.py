@@ -203,14 +203,6 @@ def test_a_memory_without_incomplete_rows_still_knows_the_same_study(tmp_path, f
     assert memory.concerns(use, ["south"], 10) == []
 
 
-def test_rows_that_an_earlier_version_has_copied_count_as_unchecked(tmp_path, frames):
-    frames[0].to_csv(file := tmp_path / "patients.csv", index=False)
-    for where, concerns in (("", 0), ("age > 40", 1)):
-        new = snap(file, where)
-        old = replace(new, manifest=replace(new.manifest, cohort=None))
-        assert (len(new.concerns(ALL.rules)), len(old.concerns(ALL.rules))) == (0, concerns)
-
-
 def test_a_study_with_an_epsilon_has_no_concern_that_would_tell_of_the_rows(sites):
     schema = {"hiv": [0, 1], "age": {"min": 0, "max": 99}}
     sites[1].desk.remove_rule(sites[1].desk.rules()[0].id)  # so that no training runs

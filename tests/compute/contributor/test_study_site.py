@@ -29,11 +29,12 @@ from compute.studies.course import StudyCourse
 from compute.studies.sealing import SHARED_REASON, open_reason, result_secret
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies.records import AGREEMENTS, SITE_OFFERS, STUDIES, STUDY_STEPS, step_key
-from p2p_aios.sdk import Client
+from p2p_aios.sdk import Client, chapters
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.sdk.datasets import DatasetClient
 from p2p_aios.sdk.storage import StorageClient, deals
@@ -390,9 +391,9 @@ async def test_a_site_says_why_it_cannot_join(sites, monkeypatch, caplog):
     assert "can join no study" not in caplog.text
     await sites.start(0, studies=replace(ALL, rules=DisclosureRules()))
     assert "can join no study" in caplog.text
-    monkeypatch.setattr("compute.contributor.studies.site.NAME", "absent")
-    sites.nursery.start_soon(partial(sites.start, 0, studies=replace(ALL, kinds={"score"})))
-    await sites.rig.until(lambda: "this chain has not adopted" in caplog.text)
-    monkeypatch.setattr("compute.sdk.studies.NAME", "absent")
-    with pytest.raises(Invalid, match="this chain has not adopted"):
+    monkeypatch.setitem(chapters._NEWEST, "studies", 99)
+    newcomer = sites.rig.urls, generate_key(), sites.files[0], sites.rig.folder / "new"
+    sites.nursery.start_soon(partial(contribute, *newcomer, consent=CONSENT, studies=ALL))
+    await sites.rig.until(lambda: "a site needs version 99 of studies" in caplog.text)
+    with pytest.raises(Invalid, match="a study needs version 99 of studies"):
         await submit_study(sites.client, ALICE, order_study("describe"), SITES)

@@ -20,7 +20,7 @@ def walk(monkeypatch, tmp_path):
     monkeypatch.setattr(study_progress, "ROUND_LINE_S", 0)
     toys = Path(__file__).parents[3] / "studies" / "toy_kinds"
     monkeypatch.setattr(kinds, "__path__", [*kinds.__path__, str(toys)])
-    KINDS.append(Kind("walk", with_rounds=1))
+    KINDS.append(Kind("walk"))
     module = import_module("compute.studies.kinds.walk.algorithm")
     yield module
     module.HOOKS.clear()
