@@ -44,7 +44,7 @@ def test_both_are_asked_and_recomputed(url, run):
     ):
         asked = run("agent", "ask", *question, "--hub", url, "--receipt", shown)
         assert (shown in asked.out, "unsure" in asked.out) == (True, False)
-        assert read_receipt(shown).claim.rules == 3
+        assert read_receipt(shown).claim.rules == 5
         assert "this answer again" in run("verify", "answer", shown, "--recompute").out
     assert "`query` and `document`" in run("agent", "ask", "ranker", "a", "--hub", url).err
 
@@ -84,16 +84,16 @@ def test_a_ranking_has_the_best_first(url, run):
 
 
 def test_limits_and_special_tokens_are_signed_and_recomputed(url, run):
-    for options, tokens, version in (
-        ({"max_tokens_per_doc": 4096, "truncate_prompt_tokens": -1}, 12, 4),
-        ({"max_tokens_per_doc": 2}, 6, 5),
-        ({"truncate_prompt_tokens": 7}, 7, 5),
-        ({"documents": ["[SEP]"]}, 5, 5),
+    for options, tokens in (
+        ({"max_tokens_per_doc": 4096, "truncate_prompt_tokens": -1}, 12),
+        ({"max_tokens_per_doc": 2}, 6),
+        ({"truncate_prompt_tokens": 7}, 7),
+        ({"documents": ["[SEP]"]}, 5),
     ):
         request = REQUEST | {"query": "a", "documents": ["lost card"]} | options
         answer = httpx.post(f"{url}/v1/rerank", json=request).json()
         claim = answer["receipts"][0]["claim"]
-        assert (answer["usage"]["total_tokens"], claim["version"]) == (tokens, version)
+        assert (answer["usage"]["total_tokens"], claim["version"]) == (tokens, 6)
         assert verify(run, answer).code == 0
 
 

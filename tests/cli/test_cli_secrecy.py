@@ -62,7 +62,7 @@ def damaged_keys() -> dict[str, bytes]:
         "bare": "".join(lines[1:-1]).encode(),
         "hex": KEY.secret.hex().encode(),
         "sec1": pem.replace(b"PRIVATE KEY", b"EC PRIVATE KEY"),
-        "stray": "\n".join([*lines[:2], "%", *lines[2:]]).encode(),
+        "stray": "\n".join([*lines[:2], "A", *lines[2:]]).encode(),
         "escaped": pem.replace(b"\n", b"\\n"),
     }
 
