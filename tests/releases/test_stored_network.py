@@ -22,10 +22,10 @@ from tests.releases.studied.network import (
     aios,
     collect,
     find_request,
-    has_ended,
     submit,
     succeeds,
     wait_for,
+    wait_for_end,
 )
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("stored network")]
@@ -129,7 +129,8 @@ def test_the_waiting_study_ends_and_no_owner_is_asked_any_longer(said):
 
 
 def test_the_logs_agree_with_the_chain_which_replays(said):
-    wait_for(lambda: has_ended(said["studies"]["open"]) and has_ended(said["again"]))
+    wait_for_end(said["studies"]["open"])
+    wait_for_end(said["again"])
     for site in SITES:
         check = aios(site, "worker log --check")["check"]
         assert check["is_complete"], check

@@ -167,7 +167,7 @@ def adopt_newest() -> None:
 
 def check_declined(study: str) -> None:
     """The study has a superseded version, so an upgraded site must end it, and say why."""
-    wait_for(lambda: has_ended(study))
+    wait_for_end(study)
     record = aios(RESEARCHER, f"study show {study}")["record"]
     assert (record["status"], record["stop"]["cause"]) == ("stopped", "declined")
     assert int(record["locked"]) == 0
@@ -208,7 +208,7 @@ def approve(site: str, study: str) -> None:
 
 def collect(study: str, folder: str) -> dict:
     """Save the result, and return its figures. `study follow` alone would wait for days."""
-    wait_for(lambda: has_ended(study))
+    wait_for_end(study)
     saved = aios(RESEARCHER, f"study follow {study} -o {folder}")
     return {"tables": saved["tables"], "facts": saved["facts"]}
 
@@ -219,8 +219,11 @@ def read_progress(study: str) -> tuple[str, int, int]:
     return shown["record"]["status"], shown["record"]["step"], len(shown["awaited"])
 
 
-def has_ended(study: str) -> bool:
-    return not aios(RESEARCHER, f"study show {study}")["awaited"]
+def wait_for_end(study: str) -> None:
+    """Only a study that stands still fails. How long all of its steps take depends on the load."""
+    seen = read_progress(study)
+    while seen[-1]:
+        seen = wait_for(lambda before=seen: (now := read_progress(study)) != before and now)
 
 
 def wait_for(find: Callable):
