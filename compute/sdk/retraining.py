@@ -36,7 +36,7 @@ def verify_training(
     """Check a folder as `verify_folder` does, and then calculate all its trials again.
 
     part: only this part of the best trial, from 1.
-    encoding: that of the data, if it is not UTF-8 and the folder names none.
+    encoding: that of the data. By default, it is the one in the folder, or UTF-8.
     Raises Invalid(`retraining_impossible`), and as `verify_folder`, `plan_training`, `run_part`.
     """
     folder = Path(folder)

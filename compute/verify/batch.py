@@ -146,7 +146,7 @@ async def verify_job(
     "auto" is `SAMPLE_ROWS`, but all rows of a local run, since nothing else vouches for them. Such
     a run needs no client. source, model: if they are no longer where the record says.
     downloaded: files of results from the Batch API, which must follow from this output.
-    encoding: that of the input, if it is not UTF-8 and the record names none.
+    encoding: that of the input. By default, it is the one in the record, or UTF-8.
 
     Raises Invalid: `job_record_unfit`, `data_file_missing`, `unknown_job`, and as `open_sources`,
     `read_blocks`, `open_recorded` and `read_key`.

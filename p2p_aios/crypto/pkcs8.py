@@ -254,7 +254,7 @@ def _check_derivation(envelope: bytes) -> None:
         raise malformed(_DAMAGED)
     is_known, rounds = derivation
     if not is_known:
-        raise malformed(f"its encryption is older than PBKDF2; {_REWRITE}")
+        raise malformed(f"its encryption does not use PBKDF2; {_REWRITE}")
     if not 1 <= rounds <= PBKDF2_ROUNDS_MAX:
         raise malformed(f"at most {PBKDF2_ROUNDS_MAX} rounds of PBKDF2 are accepted")
 

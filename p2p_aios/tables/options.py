@@ -61,8 +61,8 @@ class TableOptions:
             raise _wrong("--encoding must be a name such as utf-8, cp1252 or shift_jis") from None
 
     def with_encoding(self, encoding: str) -> "TableOptions":
-        """Complete the options of stored work. An encoding that they name stays."""
-        return replace(self, encoding=self.encoding or encoding)
+        """The options of stored work, for a file that may have another encoding than they name."""
+        return replace(self, encoding=encoding or self.encoding)
 
 
 def _wrong(why: str) -> Invalid:

@@ -54,6 +54,18 @@ def test_its_batch_verifies_with_a_copy_in_utf8(encoding):
     assert aios(f"verify job {encoding}.csv-out.csv --input copy.csv")["verified"]
 
 
+def test_a_named_encoding_goes_before_a_recorded_one():
+    """The bytes of the copy are valid in the recorded encoding, but give other towns."""
+    Path("copy.csv").write_text(Path("cp1252.csv").read_text("cp1252"), "utf-8")
+    local = "--local --encoding cp1252"
+    aios(f"job run train cp1252.csv --label y --model linear {local} -o new")
+    aios(f"job run predict cp1252.csv --model new --keep town {local} -o new.csv")
+    assert aios("verify job new.csv")["verified"]
+    for line in ("verify job new.csv --input copy.csv", "verify model new --retrain copy.csv"):
+        assert AiosHere({}).run(*line.split())[0] == 1
+        assert aios(f"{line} --encoding utf-8")["verified"]
+
+
 @pytest.mark.parametrize("encoding", ENCODINGS)
 def test_its_pump_goes_on_once_the_encoding_is_named(encoding):
     table, dataset = Path(f"{encoding}.csv"), Path(f"{encoding}.csv-unfinished")

@@ -28,7 +28,7 @@ EncodingOption = Annotated[
     typer.Option(
         metavar="NAME",
         show_default=False,
-        help="The table's encoding, such as cp1252, if it is neither UTF-8 nor recorded.",
+        help="The table's encoding, such as cp1252. Default: UTF-8, unless one is recorded.",
     ),
 ]
 
