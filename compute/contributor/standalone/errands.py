@@ -122,6 +122,7 @@ async def open_tasks() -> AsyncIterator[trio.Nursery]:
         async with trio.open_nursery() as nursery:
             yield nursery
     except BaseExceptionGroup as group:
-        if group.split(AiosError)[1] is not None:
+        # Trio repeats a cancellation at the next checkpoint, so an error may take its place.
+        if group.split((AiosError, trio.Cancelled))[1] or not group.subgroup(AiosError):
             raise
         raise first_error(group, Corrupt, AiosError) from None
