@@ -98,7 +98,7 @@ class StudyFacts:
     """The steps that algorithms share add to them. They come first in the result."""
     facts: dict[str, Figure] = field(default_factory=dict)
     """What these steps add to the facts of the result."""
-    version: int = 4
+    version: int = 5
     """That of the algorithm. Shared steps must keep the questions and words of each version."""
     unused: set[str] = field(default_factory=set)
     """The algorithm adds the columns that it leaves out, so that no check warns of them."""

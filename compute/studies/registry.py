@@ -90,15 +90,15 @@ class Kind:
 
 
 KINDS: Final = [
-    Kind("describe", newest=4),
-    Kind("regress", newest=4),
-    Kind("survival", newest=4),
-    Kind("score", newest=4),
-    Kind("train", newest=4, is_compiled=True),
-    Kind("train-private", newest=3, variant_of="train", is_private=True, is_compiled=True),
-    Kind("train-head", newest=4, variant_of="train", is_heavy=True, is_compiled=True),
-    Kind("fedavg", newest=4, variant_of="train", is_heavy=True),
-    Kind("flower", newest=3, runs_app=True, is_heavy=True),
+    Kind("describe", newest=5),
+    Kind("regress", newest=5),
+    Kind("survival", newest=5),
+    Kind("score", newest=5),
+    Kind("train", newest=5, is_compiled=True),
+    Kind("train-private", newest=4, variant_of="train", is_private=True, is_compiled=True),
+    Kind("train-head", newest=5, variant_of="train", is_heavy=True, is_compiled=True),
+    Kind("fedavg", newest=5, variant_of="train", is_heavy=True),
+    Kind("flower", newest=4, runs_app=True, is_heavy=True),
 ]
 
 

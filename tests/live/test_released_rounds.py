@@ -1,4 +1,4 @@
-"""The studies in rounds that 0.15.0 has left open end today, and its finished ones verify.
+"""The finished studies in rounds of 0.15.0 verify, and upgraded sites end its open ones.
 
 Today's node and three sites run in the folders of `tests.releases.extended.stored`.
 """
@@ -16,7 +16,7 @@ from tests.compute.flower.apps import needs_flower
 from tests.releases.extended.stored import RELEASE, ROUNDS, STUDIES, running_site
 from tests.releases.packing import missing
 from tests.releases.studied import network
-from tests.releases.studied.network import FOUNDER, RESEARCHER, SITES, aios, collect
+from tests.releases.studied.network import FOUNDER, RESEARCHER, SITES, aios
 
 pytestmark = pytest.mark.slow
 
@@ -46,7 +46,7 @@ def test_the_folders_verify_and_their_models_predict():
 
 
 @needs_flower
-def test_a_last_round_is_handed_over_and_both_open_studies_end_as_their_twins(said):
+def test_a_last_round_is_handed_over_and_both_open_studies_are_declined(said):
     note_witnesses()
     with ExitStack() as stack:
         stack.enter_context(network.running_node())
@@ -61,9 +61,7 @@ def test_a_last_round_is_handed_over_and_both_open_studies_end_as_their_twins(sa
         for site in SITES:
             stack.enter_context(running_site(site))
         for name in STUDIES:
-            assert collect(said["open"][name], f"open/{name}") == said["results"][name]
-            assert read_weights(f"open/{name}") == read_weights(f"done/{name}")
-            assert aios(RESEARCHER, f"verify study open/{name}")["verified"]
+            network.check_declined(said["open"][name])
         for site in SITES:
             check = aios(site, "worker log --check")["check"]
             assert check["is_complete"], check

@@ -227,7 +227,7 @@ def test_a_training_holds_back_long_identifiers_and_warns_of_merged_numbers(tmp_
 def test_a_private_training_keeps_long_identifiers_apart(tmp_path):
     path, _ = write_sites(tmp_path, ROWS.assign(patient=10**18 + ROWS.index // 2))
     options = {"label": "outcome", "person": "patient", "public": path, "epsilon": 1}
-    algorithm = find_algorithm(StudyKind("train-private", 3))
+    algorithm = find_algorithm(StudyKind("train-private", 4))
     settings, start = algorithm.make(**options)
     features = decode_features(schema.decode(AttachedStart, start, len(start)).features)
     rows = PrivateReader(settings, features).read(

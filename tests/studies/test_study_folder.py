@@ -150,7 +150,7 @@ async def test_large_steps_are_found_by_their_sizes(steps):
 
 
 async def test_an_outdated_site_is_named_before_anything_is_paid():
-    kinds, columns = tuple(StudyKind("describe", n) for n in range(1, 5)), ["x"]
+    kinds, columns = tuple(StudyKind("describe", n) for n in range(1, 6)), ["x"]
     offer = replace(OFFER, kinds=kinds, submitters=(ALICE.address,))
     order, named = order_study("describe", columns=columns), request(ALICE, SITES).sites
     columns.append("for the next study")
@@ -164,9 +164,9 @@ async def test_an_outdated_site_is_named_before_anything_is_paid():
         await served.backend.act(*((site, offer) for site in SITES))
         id = await submit_study(client, ALICE, order, named, tell=tell)
         spec = (await fetch_study(client, id)).agreement.spec
-        assert (spec.kind, read_asked(spec).columns) == (kinds[3], ("x",))
-        await served.backend.act((BOB, replace(offer, kinds=kinds[:3])))
-        why = f"version 4 of describe, so the site '{named[0].name}' must install AIOS"
+        assert (spec.kind, read_asked(spec).columns) == (kinds[4], ("x",))
+        await served.backend.act((BOB, replace(offer, kinds=kinds[:4])))
+        why = f"version 5 of describe, so the site '{named[0].name}' must install AIOS"
         with pytest.raises(Invalid, match=f"study_not_offered: the study needs {why}"):
             await submit_study(client, ALICE, order, named)
         assert not served.backend.waiting

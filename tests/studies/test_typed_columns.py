@@ -67,7 +67,7 @@ def test_a_study_with_an_epsilon_gets_the_same_values(site):
 
 def test_public_rows_give_a_private_model_its_types():
     options = {"label": "late", "epsilon": 1, "public": ROWS[["wait", "late"]]}
-    _, attachment = find_algorithm(StudyKind("train-private", 3)).make(**options)
+    _, attachment = find_algorithm(StudyKind("train-private", 4)).make(**options)
     start = schema.decode(AttachedStart, attachment, len(attachment))
     features = decode_features(start.features)
     assert features.types == (TypedColumn("wait", ColumnType.DURATION),)

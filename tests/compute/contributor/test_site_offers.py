@@ -24,17 +24,17 @@ ORDER = order_study("regress", formula="y ~ x")
 async def test_an_upgraded_site_ends_a_superseded_study_and_its_budget_returns(sites):
     offers = [sites.read(SITE_OFFERS, key.address).offer for key in KEYS]
     assert offers[0].kinds == ALL.offered
-    third = StudyKind("regress", 3)
+    fourth = StudyKind("regress", 4)
     for site, key in enumerate(KEYS):
         await sites.stop(site)
-        await sites.rig.solo.act((key, replace(offers[site], kinds=(third,))))
-    spec = replace(_draft(ORDER, SITES, 999, 2 * AIOS), kind=third)
+        await sites.rig.solo.act((key, replace(offers[site], kinds=(fourth,))))
+    spec = replace(_draft(ORDER, SITES, 999, 2 * AIOS), kind=fourth)
     spec = replace(spec, result_key=box_key(result_secret(ALICE, spec)))
     (id,) = await sites.rig.solo.act((ALICE, spec))
     before = (await sites.client.account(ALICE.address)).balance
     await sites.start(0)
     assert (await sites.ending(id))[:2] == (StopCause.DECLINED, "kind_not_allowed")
-    why = "has stopped the study: it serves only version 4 of regress, and the study has version 3"
+    why = "has stopped the study: it serves only version 5 of regress, and the study has version 4"
     with pytest.raises(Invalid, match=f"{why}; submit it again"):
         await follow_study(sites.client, id, ALICE)
     assert (await sites.client.account(ALICE.address)).balance == before + 2 * AIOS

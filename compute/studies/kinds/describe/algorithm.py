@@ -473,7 +473,7 @@ def _discloses(settings: DescribeSettings, _rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final[Algorithm[DescribeSettings]] = Algorithm(
-    StudyKind("describe", 4),
+    StudyKind("describe", 5),
     DescribeSettingsV2,
     make_settings,
     needs,

@@ -22,4 +22,5 @@ VERSIONS: Final = {
     1: replace(ALGORITHM, settings=DescribeSettings, conduct=conduct, steps_max=60),
     2: ALGORITHM,
     3: ALGORITHM,
+    4: ALGORITHM,
 }

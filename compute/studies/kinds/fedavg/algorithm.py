@@ -127,7 +127,7 @@ def _plan_rounds(settings: NetworkSettingsV4) -> RoundPlan:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("fedavg", 4),
+    StudyKind("fedavg", 5),
     NetworkSettingsV4,
     _settle,
     needs,

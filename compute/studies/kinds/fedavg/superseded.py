@@ -1,6 +1,6 @@
 """What is needed to verify the stored studies of earlier versions of `fedavg`.
 
-Their rounds are ordinary sums, and they have no SCAFFOLD.
+Up to version 3, the rounds are ordinary sums, and there is no SCAFFOLD.
 """
 
 from dataclasses import dataclass, field, replace
@@ -122,4 +122,4 @@ _THIRD: Final = replace(
     steps_max=STEPS_MAX - 1 - CENSUS_STEPS_MAX,
     plan_rounds=None,
 )
-VERSIONS: Final = {1: replace(_THIRD, steps_max=252), 2: _THIRD, 3: _THIRD}
+VERSIONS: Final = {1: replace(_THIRD, steps_max=252), 2: _THIRD, 3: _THIRD, 4: _NEWEST}

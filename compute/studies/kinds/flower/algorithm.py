@@ -90,7 +90,7 @@ def _explain_measured(settings: FlowerSettingsV3, forms: Mapping[str, ArrayForm]
 
 
 ALGORITHM: Final[Algorithm[Any]] = Algorithm(
-    StudyKind("flower", 3),
+    StudyKind("flower", 4),
     FlowerSettingsV3,
     settle,
     needs,

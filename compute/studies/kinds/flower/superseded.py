@@ -1,7 +1,7 @@
 """What is needed to verify the stored studies of earlier versions of `flower`.
 
-The start weights are the attachment, and each round takes two ordinary steps, in which every site
-reads the whole update of every other.
+Up to version 2, the start weights are the attachment, and each round takes two ordinary steps, in
+which every site reads the whole update of every other.
 """
 
 import base64
@@ -142,4 +142,4 @@ _FIRST: Final = replace(
     conduct=lambda settings, study: run_rounds(settings, study, FlatArrays),
     steps_max=243,
 )
-VERSIONS: Final = {1: _FIRST, 2: _SECOND}
+VERSIONS: Final = {1: _FIRST, 2: _SECOND, 3: ALGORITHM}

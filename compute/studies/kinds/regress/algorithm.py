@@ -159,7 +159,7 @@ def _own_consent(settings: RegressSettingsV2) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("regress", 4),
+    StudyKind("regress", 5),
     RegressSettingsV2,
     make_settings,
     needs,

@@ -35,4 +35,5 @@ VERSIONS: Final = {
     1: replace(_NEWEST, settings=RegressSettings, needs=needs, conduct=conduct, steps_max=95),
     2: _NEWEST,
     3: _NEWEST,
+    4: _NEWEST,
 }

@@ -303,7 +303,7 @@ def _repeats(_settings: ScoreSettings, attachment: bytes) -> Repeatability:
 
 
 ALGORITHM: Final[Algorithm[ScoreSettings]] = Algorithm(
-    StudyKind("score", 4),
+    StudyKind("score", 5),
     ScoreSettingsV4,
     make_request,
     needs,

@@ -10,4 +10,5 @@ VERSIONS: Final = {
     1: replace(ALGORITHM, settings=ScoreSettings, steps_max=46),
     2: replace(ALGORITHM, settings=ScoreSettings),
     3: replace(ALGORITHM, settings=ScoreSettingsV3),
+    4: ALGORITHM,
 }

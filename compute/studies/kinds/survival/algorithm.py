@@ -226,7 +226,7 @@ def _discloses(settings: SurvivalSettingsV2, rules: DisclosureRules) -> str:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("survival", 4),
+    StudyKind("survival", 5),
     SurvivalSettingsV2,
     make_settings,
     needs,

@@ -36,4 +36,4 @@ def conduct(settings: SurvivalSettings, study: StudyFacts) -> Asking[StudyResult
 _FIRST: Final = replace(
     _NEWEST, settings=SurvivalSettings, needs=common_needs, conduct=conduct, steps_max=94
 )
-VERSIONS: Final = {1: _FIRST, 2: _NEWEST, 3: _NEWEST}
+VERSIONS: Final = {1: _FIRST, 2: _NEWEST, 3: _NEWEST, 4: _NEWEST}

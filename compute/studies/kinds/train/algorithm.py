@@ -183,7 +183,7 @@ def _own_consent(settings: TrainSettings) -> str:
 
 
 ALGORITHM: Final[Algorithm[TrainSettings]] = Algorithm(
-    StudyKind("train", 4),
+    StudyKind("train", 5),
     TrainSettingsV2,
     _settle,
     needs,

@@ -92,7 +92,7 @@ def _say_what_fit_discloses(_settings: HeadSettings, rules: DisclosureRules) -> 
 
 
 ALGORITHM: Final[Algorithm[HeadSettings]] = Algorithm(
-    StudyKind("train-head", 4),
+    StudyKind("train-head", 5),
     HeadSettingsV2,
     _settle,
     needs,

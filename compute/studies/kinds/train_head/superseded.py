@@ -10,4 +10,5 @@ VERSIONS: Final = {
     1: replace(ALGORITHM, settings=HeadSettings, steps_max=252),
     2: ALGORITHM,
     3: ALGORITHM,
+    4: ALGORITHM,
 }

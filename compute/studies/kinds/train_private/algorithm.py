@@ -106,7 +106,7 @@ class CompareAtHome:
 
 
 ALGORITHM: Final = Algorithm(
-    StudyKind("train-private", 3),
+    StudyKind("train-private", 4),
     PrivateSettings,
     make_private,
     needs,
