@@ -4,9 +4,11 @@ import json
 
 import pytest
 
+from compute.sdk.studies import order_study
 from compute.studies.cohort import describe_cohort, parse_where, read_cohort
 from compute.studies.settings import write_settings
 from p2p_aios.errors import Invalid
+from tests.live.aios_here import AiosHere
 
 EXAMPLE = "age >= 50 and (sex == 'f' or stage in (2, 3)) and chol is not missing"
 
@@ -66,3 +68,56 @@ def test_sites_refuse_terms_that_form_no_condition(operators):
     terms = [{"operator": operator, **rest} for operator in operators.split()]
     with pytest.raises(Invalid, match=r"study_malformed.*no condition"):
         read_cohort(json.dumps({"terms": terms}))
+
+
+@pytest.mark.parametrize(
+    "asked",
+    [
+        {"where": "patient_id != 4711"},
+        {"where": "age > 50 and not (MRN in ('A4711', 'B2') or sex == 'f')"},
+        {"where": "id < 4711 or id > 4711"},
+        {"where": "`Last Name` == 'Okafor'"},
+        {"where": "patient != 4711"},
+        {"where": "encounter_id != 4711"},
+        {"where": "contact != 'a4711@example.org'"},
+        {"where": "v1 != 4711", "person": "V1"},
+        {"where": "copy != 4711", "derive": "copy = coalesce(patient, subject)"},
+        {"derive": "kept = ifelse(patient_id == 4711, NA, age)"},
+        {"derive": "kept = as.numeric(subject) %in% c(4711, 12)"},
+        {"derive": ["copy = patient", "gap = copy - 4711"]},
+        {"formula": "y ~ I(patient_id == 4711)"},
+    ],
+    ids=str,
+)
+def test_no_order_has_the_value_of_an_identifier(asked):
+    with pytest.raises(Invalid, match=r"study_column_unfit.*identifier.*let the sites") as caught:
+        order_study("regress", **{"formula": "y ~ x", **asked})
+    assert "4711" not in caught.value.message
+
+
+@pytest.mark.parametrize(
+    "asked",
+    [
+        {"where": "patient_id is not missing", "person": "patient_id"},
+        {"where": "patient == 1 and student == 'Yes' and subject == 'maths' and email == 'yes'"},
+        {"where": "visit_id == 2 and site_id != 1004 and gene == 'ID1'"},
+        {"where": "code == 1240751000000100 and drug_name == 'aspirin'"},
+        {"where": "dose > 50", "derive": "dose = ifelse(patient == 1, mg, 0)"},
+        {"where": "mrn > 50", "derive": "mrn = age"},
+    ],
+    ids=str,
+)
+def test_roles_and_codes_are_no_identifiers(asked):
+    cohort = read_cohort(order_study("regress", formula="y ~ x", **asked).cohort)
+    assert cohort.terms == parse_where(asked["where"]).terms
+
+
+def test_the_command_refuses_an_identifier_before_it_asks_a_node(tmp_path):
+    aios = AiosHere({"AIOS_HOME": str(tmp_path)})
+    for name in "abc":
+        (tmp_path / f"{name}.csv").write_text("patient_id,age\n17,50\n")
+    asked = *sorted(tmp_path.glob("*.csv")), "--where", "patient_id != 17", "-o", tmp_path / "out"
+    status, _, errors = aios.run("study", "describe", *asked)
+    assert status
+    assert "would stay on the chain" in " ".join(errors.split())
+    assert not (tmp_path / "out").exists()

@@ -16,6 +16,7 @@ from compute.studies.cohort import (
     spell_column,
 )
 from compute.studies.derived.expression import ColumnLabel, DerivedColumn
+from compute.studies.derived.identifiers import refuse_identifiers
 from compute.studies.derived.parsing import parse_definition, parse_implied
 from compute.studies.regression.terms import EXPRESSION
 from compute.studies.rows import RowNeeds, distinct_columns
@@ -32,7 +33,10 @@ COMPOUND_NAME: Final = re.compile(r"[\w.]+(-[\w.]+|/[^\W\d][\w.]*)+")
 def order_cohort(
     where: str | None, derive: Definitions, needs: RowNeeds, options: Mapping[str, Any]
 ) -> str:
-    """Make `SubmitStudy.cohort`. Raises Invalid: `where_malformed`, `study_malformed`."""
+    """Make `SubmitStudy.cohort`.
+
+    Raises Invalid: `where_malformed`, `study_malformed`, `study_column_unfit`.
+    """
     parsed = [parse_definition(text) for text in _list_texts(derive)]
     derived = [entry for entry in parsed if isinstance(entry, DerivedColumn)]
     labels = tuple(entry for entry in parsed if isinstance(entry, ColumnLabel))
@@ -43,7 +47,9 @@ def order_cohort(
     derived += _find_implied([name for name in wanted if column_key(name) not in named], options)
     if not (where or derived or labels):
         return ""
-    text = write_settings(Cohort(parse_where(where or "").terms, tuple(derived), labels))
+    cohort = Cohort(parse_where(where or "").terms, tuple(derived), labels)
+    refuse_identifiers(cohort, options.get("person"))
+    text = write_settings(cohort)
     if len(text.encode()) > COHORT_BYTES_MAX:
         why = "--derive and --where are too long together; leave out what this study does not use"
         raise Invalid("study_malformed", why)
