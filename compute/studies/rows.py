@@ -68,6 +68,8 @@ class RowNeeds:
     """Columns that give their codes in place of their value labels."""
     has_features: bool = False
     """With `verbatim`: durations and periods keep their types, for a finished model to read."""
+    elapsed: tuple[str, ...] = ()
+    """Columns of times that it subtracts, so that they must not be dates such as 20241231."""
 
 
 @dataclass(frozen=True, slots=True)

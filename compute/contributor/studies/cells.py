@@ -1,7 +1,7 @@
 """Gives a value one spelling at all sites, whatever their files are, and applies a cohort."""
 
-from collections.abc import Callable, Iterator, Sequence
-from functools import partial
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache, partial
 from pathlib import Path
 from typing import Final
 
@@ -15,10 +15,11 @@ from compute.studies.derived.codes import (
     extend_codebooks,
     spell_shared,
 )
+from compute.studies.derived.compact_dates import are_dates
 from compute.studies.derived.evaluation import add_derived, merge_labels
 from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.fitting import KindChecker, fit_header
-from compute.studies.rows import CellKind, RowNeeds, match_column
+from compute.studies.rows import CellKind, RowNeeds, match_column, spell_level
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.codebooks import Codebook, Codebooks
 from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
@@ -37,7 +38,8 @@ _GAPS: Final = TableOptions(missing=tuple(sorted({*MISSING_WORDS} - {*LEVEL_WORD
 _SPELLINGS: Final = {rf"^(-?{WHOLE})[.,]00?$": r"\1", "(?i)^true$": "1", "(?i)^false$": "0"}
 _JOINTS: Final = {"and": "and_kleene", "or": "or_kleene", "not": "invert"}
 _MIDNIGHT: Final = " 00:00:00"
-_COMPACT_DATE: Final = r"^(19|20)\d\d(0[1-9]|1[0-2])[0-3]\d$"
+_JUDGED_NUMBERS: Final = 1000
+"""So many distinct numbers of a column tell whether they are dates."""
 _ANY_STUDY: Final = RowNeeds(None)
 _ADVICE: Final = {
     "number": "numbers: compare it with a number",
@@ -70,9 +72,11 @@ class StudyCells:
         self.kinds = {name: self._find_kind(name) for name in offered}
         """They follow from all rows, so that they tell nothing about a small cohort."""
         self.derived = fit_header(derived, offered)
-        checker = KindChecker(self.kinds, self._may_have_codes, self._has_compact_dates)
+        has_dates = cache(self._has_compact_dates)
+        checker = KindChecker(self.kinds, self.derived, self._may_have_codes, has_dates)
         for column in self.derived:
             self.kinds[column.name] = checker.check(column)
+        checker.refuse_compact_dates(needs.elapsed)
         books = {name: self._spell_codebook(name) for name in offered if name in table.codebooks}
         self.codebooks = extend_codebooks(books, self.derived)
 
@@ -194,9 +198,19 @@ class StudyCells:
         return list(texts.drop_null().to_pylist())
 
     def _has_compact_dates(self, name: str) -> bool:
-        if name not in self._offered or (sample := self._sample(name)) is None:
+        if name not in self._offered or self.kinds[name] not in ("number", "text"):
             return False
-        return 2 * len(sample.filter(matches(sample, _COMPACT_DATE))) > len(sample)
+        if (reading := self._table.readings.get(name)) is None:
+            parts: Iterable[pa.ChunkedArray] = (part[name] for part in self._table.parts([name]))
+        else:
+            parts = [reading.values]
+        distinct: set[str] = set()
+        for cells in parts:
+            values = self._normalise(name, cells).drop_null().unique()
+            distinct.update(map(spell_level, values[:_JUDGED_NUMBERS].to_pylist()))
+            if len(distinct) >= _JUDGED_NUMBERS:
+                break
+        return are_dates(distinct)
 
     def _may_have_codes(self, name: str) -> bool:
         return self._has_codes(name) or (name in self._offered and self._sample(name) is None)

@@ -27,7 +27,8 @@ from compute.studies.derived.codes import (
     extend_codebooks,
     spell_shared,
 )
-from compute.studies.derived.evaluation import add_derived, as_texts, map_values
+from compute.studies.derived.compact_dates import find_subtracted
+from compute.studies.derived.evaluation import as_texts, evaluate, map_values
 from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.fitting import fit_header
 from compute.studies.derived.lineage import find_sources
@@ -68,7 +69,10 @@ def derive_written(derived: Sequence[DerivedColumn], table: pa.Table) -> pa.Tabl
         {own: map_values(table[own].combine_chunks(), _clean, pa.string()) for own in sources}
     )
     rows = attach_codebooks(rows, extend_codebooks(attached_codebooks(table), derived))
-    rows = add_derived(derived, rows)
+    for column in derived:
+        cells = evaluate(column.expression, rows)
+        has_wrong_type = find_subtracted(column.expression, rows)
+        rows = rows.append_column(column.name, pc.if_else(has_wrong_type, None, cells))
     for name in names:
         cells = rows[name].combine_chunks()
         table = table.append_column(name, map_values(as_texts(cells), spell_number, pa.string()))

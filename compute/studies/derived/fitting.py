@@ -1,11 +1,12 @@
 """Checks definitions against a table: its header, and in an exact study the kinds of its cells."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from compute.features.api import names_persons
 from compute.studies.cohort import as_date, as_number
+from compute.studies.derived.compact_dates import find_carried
 from compute.studies.derived.expression import COMPARISONS, DerivedColumn, RowExpression
 from compute.studies.derived.wording import spell_expression
 from compute.studies.rows import CellKind, match_column
@@ -45,6 +46,7 @@ class KindChecker:
     """Finds the kind of a derived column. A column without any value fits everywhere."""
 
     kinds: Mapping[str, CellKind]
+    derived: Sequence[DerivedColumn]
     may_have_codes: Callable[[str], bool]
     """Whether a column of text may have numbers among its words."""
     has_compact_dates: Callable[[str], bool]
@@ -57,6 +59,22 @@ class KindChecker:
         except Invalid as fault:
             why = f"in the derived column {quoted(column.name)}, {fault.message}"
             raise Invalid(fault.code, why) from None
+
+    def refuse_compact_dates(self, names: Iterable[str]) -> None:
+        """Refuse to calculate with dates that are numbers. Raises Invalid(`study_column_unfit`)."""
+        definitions = {column.name: column.expression for column in self.derived}
+        carried = {match_column(name, self.kinds) for name in names}
+        for name in reversed(definitions):
+            if name in carried:
+                sources = find_carried(definitions[name])
+                carried.update(match_column(source, self.kinds) for source in sources)
+        for name in sorted(carried - definitions.keys()):
+            if self.has_compact_dates(name):
+                raise Invalid(
+                    "study_column_unfit",
+                    f"{quoted(name)} has dates as numbers such as 20241231, whose differences are "
+                    "no days; store them as dates, or write 2024-12-31",
+                )
 
     def _kind(self, part: RowExpression) -> CellKind:
         match part.operator:
@@ -95,8 +113,11 @@ class KindChecker:
         elif part.operator in ("==", "!="):
             self._shared(part.operands, "number", "date", "text")
         elif part.operator == "-":
-            if self._shared(part.operands, "number", "date") == "number":
-                self._refuse_compact_dates(part)
+            self._shared(part.operands, "number", "date")
+            self.refuse_compact_dates(find_carried(part))
+        elif part.operator == "+":
+            self._shared(part.operands, "number")
+            self.refuse_compact_dates(find_carried(part))
         elif part.operator in COMPARISONS:
             self._shared(part.operands, "number", "date")
         elif part.operator == "year":
@@ -105,13 +126,6 @@ class KindChecker:
             self._shared(part.operands, "number", "text")
         else:
             self._shared(part.operands, "number")
-
-    def _refuse_compact_dates(self, difference: RowExpression) -> None:
-        """20210101 - 20201231 is not one day."""
-        for name in (side.values[0] for side in difference.operands if side.operator == "column"):
-            if self.has_compact_dates(match_column(name, self.kinds)):
-                why = f"{quoted(name)} has dates as numbers such as 20241231; write 2024-12-31"
-                raise Invalid("study_column_unfit", why)
 
     def _shared(self, parts: Sequence[RowExpression], *allowed: CellKind) -> CellKind:
         """The one kind that all these parts must have."""

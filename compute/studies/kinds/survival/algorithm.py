@@ -131,7 +131,8 @@ def needs(settings: SurvivalSettingsV2) -> RowNeeds:
         columns += names
     read = distinct_columns(columns)
     levels = (*categories_of(_all_terms(settings)), *settings.strata, *as_tuple(settings.person))
-    return RowNeeds(read, read, common.descending, categories=levels)
+    times = (settings.time, *as_tuple(settings.start))
+    return RowNeeds(read, read, common.descending, categories=levels, elapsed=times)
 
 
 def _check_options(settings: SurvivalSettingsV2) -> None:
