@@ -12,15 +12,18 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from p2p_aios.codec import cbor
+from p2p_aios.codec import cbor, schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.system.files import sync_folder, try_lock
 from p2p_aios.system.refusal import attempting
 from p2p_aios.types.money import Transfer
+from p2p_aios.types.transaction import TRANSACTION_BYTES_MAX, Transaction
 
-UNNAMED: Final = ".open"
-"""Suffix of the journal of a batch without a name. It exists only until all is paid."""
+UNFINISHED: Final = ".open"
+FINISHED: Final = ".paid"
+"""Suffixes of the journal of a batch without a name, until all is paid and afterwards."""
 
 
 class BatchJournal:
@@ -36,9 +39,13 @@ class BatchJournal:
         self._append([number, raw.hex(), height])
         self._apply(number, raw, height)
 
-    def others(self) -> list[Path]:
-        """The journals of the account's other unfinished batches without a name."""
-        return sorted(set(self.path.parent.glob(f"*{UNNAMED}")) - {self.path})
+    def find_sent_by_others(self) -> dict[Transfer, Path]:
+        """What the account's other batches have paid, or may have, and the journal that says so.
+
+        Raises Corrupt(`batch_journal_damaged`), Unavailable(`file_unreadable`).
+        """
+        others = sorted(set(self.path.parent.glob("[0-9a-f]*")) - {self.path})
+        return {transfer: path for path in others for transfer in _read_sent(path)}
 
     def _apply(self, number: int, raw: bytes, height: int) -> None:
         self.undecided.pop(number, None)
@@ -64,19 +71,16 @@ class BatchJournal:
         if not lines:
             self._append(digest)
             return
-        try:
-            if json.loads(lines[0]) != digest:
-                raise Invalid(
-                    "batch_differs",
-                    f"{self.path} records other transfers for this batch; nothing was sent",
-                )
+        with _decoding(self.path):
+            recorded = json.loads(lines[0])
+        if recorded != digest:
+            raise Invalid(
+                "batch_differs",
+                f"{self.path} records other transfers for this batch; nothing was sent",
+            )
+        with _decoding(self.path):
             for number, raw, height in map(json.loads, lines[1:]):
                 self._apply(range(count).index(number), bytes.fromhex(raw), int(height))
-        except ValueError, TypeError:
-            raise Corrupt(
-                "batch_journal_damaged",
-                f"{self.path} is damaged; `aios account history` shows which lines are paid",
-            ) from None
 
 
 @contextmanager
@@ -85,20 +89,25 @@ def open_journal(
 ) -> Iterator[BatchJournal]:
     """The journal of a batch, locked. All is paid if the context ends without an error.
 
-    folder: of one account on one chain. Raises Invalid(`batch_differs`),
-    Corrupt(`batch_journal_damaged`), Unavailable: `account_busy`, `file_unwritable`.
+    folder: of one account on one chain. A new name takes over an unfinished batch of the same
+    transfers that has none. Raises Invalid(`batch_differs`), Corrupt(`batch_journal_damaged`),
+    Unavailable: `account_busy`, `file_unwritable`.
     """
     digest = sha256(cbor.encode([[each.recipient, each.amount] for each in transfers])).hex()
-    path = folder / (digest[:32] + UNNAMED if name is None else sha256(os.fsencode(name)).hex())
+    unnamed = folder / (digest[:32] + UNFINISHED)
+    path = unnamed if name is None else folder / sha256(os.fsencode(name)).hex()
     with attempting("file_unwritable", f"write {path}"):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        file = path.open("a+b", buffering=0)
+        opened = unnamed if unnamed.exists() and not path.exists() else path
+        file = opened.open("a+b", buffering=0)
     with file:
-        # Without links, another program has finished the batch just now.
-        if not try_lock(file.fileno(), path) or not os.fstat(file.fileno()).st_nlink:
-            raise Unavailable("account_busy", f"another program is sending this batch; see {path}")
+        if not try_lock(file.fileno(), opened) or not _is_still_at(file, opened):
+            raise Unavailable(
+                "account_busy", f"another program is sending this batch; see {opened}"
+            )
         journal, is_finished = BatchJournal(path, file), False
         with attempting("file_unwritable", f"write {path}"):
+            opened.rename(path)
             journal._load(digest, len(transfers))
             for parent in path.parents[:3]:
                 sync_folder(parent)
@@ -106,7 +115,45 @@ def open_journal(
             yield journal
             is_finished = True
         finally:
-            if (is_finished and name is None) or not (journal.paid or journal.undecided):
-                with attempting("file_unwritable", f"write {path}"):
+            with attempting("file_unwritable", f"write {path}"):
+                if not (journal.paid or journal.undecided):
                     path.unlink()
-                    sync_folder(folder)
+                elif is_finished and name is None:
+                    path.rename(path.with_suffix(FINISHED))
+                sync_folder(folder)
+
+
+def _is_still_at(file: BinaryIO, path: Path) -> bool:
+    """False if another program has finished or named the batch since the file was opened."""
+    try:
+        return os.path.samestat(os.fstat(file.fileno()), path.stat())
+    except FileNotFoundError:
+        return False
+
+
+def _read_sent(path: Path) -> list[Transfer]:
+    """The transfers of a journal that are paid, or may be."""
+    with attempting("file_unreadable", f"read {path}"):
+        try:
+            entries = path.read_bytes().split(b"\n")[1:-1]
+        except FileNotFoundError:  # Its program has just ended.
+            return _read_sent(path.with_suffix(FINISHED)) if path.suffix == UNFINISHED else []
+    with _decoding(path):
+        last = {number: bytes.fromhex(raw) for number, raw, _ in map(json.loads, entries)}
+        sent = [
+            schema.decode(Transaction, raw, TRANSACTION_BYTES_MAX, RULEBOOK.vocabulary)
+            for raw in last.values()
+            if raw
+        ]
+    return [signed.body.action for signed in sent if isinstance(signed.body.action, Transfer)]
+
+
+@contextmanager
+def _decoding(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except ValueError, TypeError, Invalid:
+        raise Corrupt(
+            "batch_journal_damaged",
+            f"{path} is damaged; `aios account history` shows which lines are paid",
+        ) from None

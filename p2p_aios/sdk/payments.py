@@ -31,6 +31,7 @@ from p2p_aios.units import Amount, Hash, format_amount
 IN_FLIGHT_MAX: Final = 32
 """Transactions of a batch that wait at once. A node accepts 64 of one account."""
 POLL_S: Final = 0.5
+LINES_SHOWN_MAX: Final = 20
 
 
 class LineResult(NamedTuple):
@@ -50,13 +51,17 @@ async def pay_lines(
     journals: Path,
     on_result: Callable[[LineResult], None],
 ) -> None:
-    """Pay what earlier runs have not paid. `on_result` also gets the lines that they have paid."""
+    """Pay what earlier runs have not paid. `on_result` also gets the lines that they have paid.
+
+    name: only a batch with a new one may repeat a transfer of an earlier batch, whichever file that
+    came from. Raises Invalid(`batch_repeats`), and as `open_journal`.
+    """
     chain_id, _ = await client.chain()
     folder = outbox_file(journals, chain_id, key.address)
     transfers = [transfer for _, transfer in lines]
     with open_journal(folder, transfers, name) as journal:
-        for other in journal.others():
-            warn(f"warning: another batch is unfinished, and its payments do not count: {other}")
+        if name is None:
+            _refuse_repeated(lines, journal)
         payer = _BatchPayer(client, key, lines, journal, timeout_s, on_result)
         await payer.recover()
         if journal.paid:
@@ -67,6 +72,27 @@ async def pay_lines(
         unpaid = [number for number in range(len(lines)) if number not in journal.paid]
         await _check_balance(client, key, [transfers[number] for number in unpaid])
         await payer.pay(unpaid)
+
+
+def _refuse_repeated(lines: Sequence[tuple[int, Transfer]], journal: BatchJournal) -> None:
+    sent = journal.find_sent_by_others()
+    repeated = [
+        (line, sent[transfer])
+        for number, (line, transfer) in enumerate(lines)
+        if transfer in sent and number not in journal.paid
+    ]
+    if not repeated:
+        return
+    numbers = [line for line, _ in repeated]
+    shown = ", ".join(map(str, numbers[:LINES_SHOWN_MAX]))
+    more = ", …" if len(numbers) > LINES_SHOWN_MAX else ""
+    raise Invalid(
+        "batch_repeats",
+        f"an earlier batch has sent the same amount to the same recipient for {len(numbers):,} of "
+        f"{len(lines):,} lines ({shown}{more}), says {repeated[0][1]}; nothing was sent. Remove "
+        "the lines that `aios account history` shows as paid, or pay all with --once NEW-NAME",
+        lines=numbers,
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -152,13 +152,43 @@ def test_a_line_is_signed_again_only_after_it_has_expired(run, node, interrupted
 
 
 @pytest.mark.usefixtures("node", "keys")
-def test_a_finished_batch_is_paid_again_unless_it_has_the_same_name(run, tmp_path):
+def test_a_finished_batch_is_paid_again_only_under_a_new_name(run, tmp_path):
     command = ("tx", "batch", str(write(tmp_path, "to,amount\nbob,1\n")), "--key", "alice")
-    for name, coins in ((None, 1), (None, 2), ("may", 3), ("may", 3), ("../june", 4)):
-        assert run(*command, *(("--once", name) if name else ())).code == 0
+    for name, status, coins in ((None, 0, 1), (None, 1, 1), ("may", 0, 2), ("may", 0, 2)):
+        assert run(*command, *(("--once", name) if name else ())).code == status
         assert coins_of_bob(run) == coins
+    assert (run(*command, "--once", "../june").code, coins_of_bob(run)) == (0, 3)
     write(tmp_path, "to,amount\nbob,2\n")
     assert "[batch_differs]" in run(*command, "--once", "may").err
+
+
+@pytest.mark.usefixtures("node", "keys")
+@pytest.mark.parametrize("first", [(), ("--once", "may")])
+def test_an_extended_or_renamed_file_pays_no_line_twice(run, tmp_path, first):
+    file = write(tmp_path, "to,amount\nbob,1\nbob,1\n")
+    assert run("tx", "batch", str(file), "--key", "alice", *first).code == 0
+    for place in (file, tmp_path / "copy.csv"):
+        place.write_text("amount,to\n10,bob\n1.0,bob\n")
+        error = run("tx", "batch", str(place), "--key", "alice", "--json").json["error"]
+        assert (error["code"], "1 of 2 lines (3)" in error["message"]) == ("batch_repeats", True)
+    assert coins_of_bob(run) == 2
+    write(tmp_path, "to,amount\nbob,10\n")
+    assert (run("tx", "batch", str(file), "--key", "alice").code, coins_of_bob(run)) == (0, 12)
+
+
+@pytest.mark.parametrize("entries", [1, 4])
+def test_a_file_that_is_changed_after_an_interruption_is_refused(
+    run, interrupted, tmp_path, entries
+):
+    command = interrupted(entries)
+    write(tmp_path, "to,amount\nbob,1\nbob,10\nbob,200\n")
+    assert run(*command).json["error"]["code"] == "batch_repeats"
+
+
+def test_an_interrupted_batch_that_gets_a_name_goes_on(run, interrupted):
+    command = (*interrupted(4), "--once", "may")
+    for _ in range(2):
+        assert (run(*command).code, coins_of_bob(run)) == (0, 111)
 
 
 def test_a_journal_that_is_in_use_or_damaged_is_refused(tmp_path):
@@ -170,6 +200,8 @@ def test_a_journal_that_is_in_use_or_damaged_is_refused(tmp_path):
     journal.path.write_bytes(journal.path.read_bytes().replace(b"[0", b"[1"))
     with pytest.raises(Corrupt, match="batch_journal_damaged"), open_journal(*batch):
         pass
+    with open_journal(*batch[:2], None) as other, pytest.raises(Corrupt, match=journal.path.name):
+        other.find_sent_by_others()
 
 
 @pytest.mark.usefixtures("keys")

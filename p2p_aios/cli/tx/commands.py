@@ -118,7 +118,8 @@ def batch(
     may have been sent by then: their results are printed, too.
 
     After an error or an interruption, run the same command again: it pays only what is not paid
-    yet. After a run that has paid all, it pays the file a second time, unless --once names it.
+    yet. A file that repeats a transfer of an earlier batch is refused, unless --once gives it a new
+    name.
 
     \b
     aios tx batch payroll.csv --key alice
