@@ -92,7 +92,7 @@ _FOR_SITES: Final = {
     "wait",
     "table",
 }
-_FOR_BOTH: Final = {"where", "derive", "out", "quiet", "purpose"}
+_FOR_BOTH: Final = {"where", "derive", "accept", "out", "quiet", "purpose"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,6 +124,7 @@ class StudyWishes:
     recode: str | Sequence[str] | Mapping[str, Mapping[Any, Any]] | None = None
     quorum: int = 0
     wait: str | None = None
+    accept: str | Sequence[str] | None = None
 
     def tell(self, news: ProgressEvent) -> None:
         if news.event == "last_round" and self.out is None:
@@ -322,6 +323,7 @@ def _conduct(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
         kind,
         wishes.where,
         derive=wishes.derive,
+        accept=wishes.accept,
         purpose=str(wishes.purpose or ""),
         table=str(wishes.table or ""),
         **options,

@@ -23,9 +23,11 @@ from compute.sdk.study_progress import explain_ending as explain_ending
 from compute.sdk.study_progress import fetch_study, follow_study
 from compute.sdk.study_rounds import WAIT_S, check_quorum, check_room, upload_start
 from compute.studies.algorithm import Algorithm
+from compute.studies.cohort import read_cohort
 from compute.studies.derived.ordering import Definitions, order_cohort
-from compute.studies.options import check_given
+from compute.studies.options import Several, check_given
 from compute.studies.protocol import message_bytes_needed, steps_asked
+from compute.studies.quality.accepting import REPEATED_IDS, add_accepted, refuse_row_epsilon
 from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.rounds.parcels import StartFile
 from compute.studies.rounds.terms import make_terms
@@ -115,12 +117,14 @@ def order_study(
     where: str | None = None,
     *,
     derive: Definitions = None,
+    accept: Several = None,
     purpose: str = "",
     table: str = "",
     **options: Any,
 ) -> StudyOrder:
     """An order for the newest version of an algorithm. options: those of its kind.
 
+    accept: the columns that may differ between the sites, and `repeated-ids` for independent rows.
     Raises Invalid for all that can be refused without rows or a node.
     """
     algorithm = find_algorithm(find_kind(name).versions[-1])
@@ -134,7 +138,11 @@ def order_study(
     asked = write_settings(settings), "", algorithm.needs(settings), attachment
     order = StudyOrder(algorithm.kind, *asked, purpose, table, options, start)
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
-    return replace(order, cohort=order_cohort(where, derive, order.needs, options))
+    cohort = add_accepted(order_cohort(where, derive, order.needs, options), accept, order.needs)
+    has_persons = options.get("person") and REPEATED_IDS not in read_cohort(cohort).accepted
+    if order.needs.privacy and has_persons:
+        raise refuse_row_epsilon("--person says that persons have several rows")
+    return replace(order, cohort=cohort)
 
 
 def choose_kind(

@@ -111,6 +111,10 @@ class StudyFacts:
     """Those of the columns that some site has in its `SiteRows.codebooks`, or as `respelled`."""
     types: Mapping[str, ColumnType] = field(default_factory=dict)
     """What some site has in its `SiteRows.types`."""
+    untyped: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """By column, the sites with plain numbers or local times where others have a unit or zone."""
+    inputs: set[str] = field(default_factory=set)
+    """A training adds the columns that it learns from, once `unused` is complete."""
     checked: list[str] = field(default_factory=list)
     """The warnings of the data checks, once these have ended, for a study that may end early."""
 
@@ -158,6 +162,11 @@ class DataChecks:
     """With it, identifiers may repeat."""
     can_cluster: bool = False
     """Whether --person would make its standard errors allow for a person's several rows."""
+    refuses_differences: bool = True
+    refuses_repeats: bool = True
+    """Whether these findings end the study, from version 5 on. Otherwise they are warnings."""
+    accepted: tuple[str, ...] = ()
+    """The course adds the findings that the request accepts."""
 
 
 class Repeatability(Enum):

@@ -61,6 +61,8 @@ class Cohort:
     derived: Annotated[tuple[DerivedColumn, ...], Size(0, DERIVED_MAX), Since(4)] = ()
     """Each can use the earlier ones, and the terms can use all."""
     labels: Annotated[tuple[ColumnLabel, ...], Size(0, COHORT_BYTES_MAX), Since(4)] = ()
+    accepted: Annotated[tuple[_Text, ...], Size(0, COHORT_BYTES_MAX), Since(7)] = ()
+    """The names of `--accept`: see `compute.studies.quality.accepting`."""
 
     def __post_init__(self) -> None:
         check_names(self.derived, self.labels)

@@ -25,8 +25,7 @@ from compute.studies.derived.conducting import (
     narrow_study,
 )
 from compute.studies.derived.lineage import may_choose_gaps
-from compute.studies.descriptive.codes import compare_codebooks
-from compute.studies.quality.checking import with_checks
+from compute.studies.quality.checking import check_codebooks, with_checks
 from compute.studies.result import Figure, StudyResult, list_names
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
 from compute.studies.rounds import course as rounds
@@ -162,7 +161,8 @@ def _conduct(
     needs = algorithm.needs(settings)
     checked = find_checked(cohort.derived, needs)
     study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version, checked)
-    checks = algorithm.checks_of(settings)
+    if checks := algorithm.checks_of(settings):
+        checks = replace(checks, accepted=cohort.accepted)
     label = checks.label if checks else getattr(settings, "label", None)
     left_out = guard_label(study, cohort.derived, needs, label) if label else []
     if checks and checks.event and (time := needs.descending):
@@ -176,7 +176,8 @@ def _conduct(
     numbered = find_numbered(cohort.derived, needs)
     plain = {*map(column_key, study.kinds)} - study.coded  # The census skips those of a cohort.
     if study.version > 2 and (coded := [n for n in numbered if column_key(n) not in plain]):
-        result, *_ = yield from together(conducting, *(compare_codebooks(n, study) for n in coded))
+        comparing = (check_codebooks(name, checks, study) for name in coded)
+        result, *_ = yield from together(conducting, *comparing)
     else:
         result = yield from conducting
     if needs.verbatim and checks:

@@ -247,6 +247,8 @@ def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     sentences = (_say_positive(result), result.facts.get("reason"), guarantee)
     outcome = "".join(f" {text}" for text in sentences if text)
     purpose = spec.purpose and f" Purpose, in the submitter's words: “{spec.purpose}”"
+    if cohort.accepted:
+        outcome += f" The submitter has waived checks, with --accept {', '.join(cohort.accepted)}."
     return f"{rows} at {some}{len(spec.sites)} sites{where}.{gaps}{outcome}{purpose}"
 
 

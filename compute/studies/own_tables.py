@@ -36,3 +36,5 @@ class OwnStudy[Settings]:
     attachment: bytes
     tables: Sequence[OwnTable]
     tell: ProgressListener
+    accepted: tuple[str, ...] = ()
+    """The names of `--accept`."""

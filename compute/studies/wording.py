@@ -35,6 +35,8 @@ def describe_request(spec: SubmitStudy) -> dict[str, str]:
     words = _spell_fields(asked)
     if cohort.labels:
         words["labels"] = ", ".join(f"{label.column} as {label.text!r}" for label in cohort.labels)
+    if cohort.accepted:
+        words["accepted"] = ", ".join(cohort.accepted)
     if derived := cohort.derived:
         words["derived"] = " ".join(describe_definition(column, derived) for column in derived)
     read = "all on offer"

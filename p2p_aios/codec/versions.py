@@ -38,7 +38,7 @@ from p2p_aios.codec.tagged import Tagged, is_family
 
 FIRST_SCHEMA: Final = 1
 """The encodings of AIOS 0.1. Whatever names no version has this one."""
-SCHEMA_VERSION: Final = 6
+SCHEMA_VERSION: Final = 7
 """The newest version that this program knows. The first addition after a release raises it."""
 
 Enumeration = TypeVar("Enumeration", bound=type[IntEnum])

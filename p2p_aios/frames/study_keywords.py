@@ -25,6 +25,9 @@ class StudyKeywords(TypedDict, total=False):
     derive: str | Sequence[str] | Mapping[str, str] | None
     """New columns and labels, such as `"old = age >= 65"`, or
     `{"old": "age >= 65", "label(old)": "65 or older"}`."""
+    accept: Names | None
+    """Go on although these columns seem to have other units or codes at a site. `"repeated-ids"`
+    says that rows are independent although an identifier repeats."""
     out: GivenPath | None
     """A new folder for the report and its proof. By default, the result is only in memory."""
     purpose: str

@@ -43,7 +43,8 @@ def run_checks(
     kind = find_kind(order.kind.name)
     if find_spec(kind.module("checks")):
         tables = [_OwnFile(site, order, home, *file) for site, file in files.items()]
-        study = OwnStudy(order.asked, order.options, order.attachment, tables, tell)
+        accepted = read_cohort(order.cohort).accepted
+        study = OwnStudy(order.asked, order.options, order.attachment, tables, tell, accepted)
         kind.load("checks").check(study)
 
 

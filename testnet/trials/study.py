@@ -10,7 +10,7 @@ import re
 import shlex
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import combinations
 from pathlib import Path
@@ -20,7 +20,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
-from compute.contributor.studies.api import check_table, has_images, read_own_names
+from compute.contributor.studies.api import IdentifierCount, check_table, has_images, read_own_names
 from compute.contributor.studies.journal import StudyJournal, read_study_key
 from compute.export.api import as_table
 from compute.flower.child import InstalledApp
@@ -30,6 +30,7 @@ from compute.sdk.studies import StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place
 from compute.studies.cohort import Cohort, read_cohort
 from compute.studies.derived.ordering import COMPOUND_NAME, drop_implied
+from compute.studies.quality.accepting import ACCEPT_REPEATS
 from compute.studies.registry import find_kind
 from compute.studies.result import ResultTable
 from compute.studies.rows import ERROR_FILE, CellKind, RowNeeds, match_column
@@ -51,6 +52,7 @@ from testnet.network import LocalNetwork, NetworkSpec, addresses_of, open_local_
 from testnet.trials.checks import run_checks
 from testnet.trials.mappings import map_files
 from testnet.trials.network import check_kept_folder, describe_kept, note, watch_processes
+from testnet.trials.persons import name_person
 from testnet.trials.study_network import LocalSites, SiteFile, create_sites, fits_one_process
 
 _AT_HOME: Final = "No ε holds for this table, so the folder lacks it. A real site keeps it at home."
@@ -70,10 +72,13 @@ class StudyNetwork(LocalNetwork):
     tell: ProgressListener
     columns: frozenset[str] = frozenset()
     """`column_key`s that all the files are known to have."""
+    completed: Mapping[StudyOrder, StudyOrder] = field(default_factory=dict)
+    """Each order that was checked, with the `--person` that the files have shown."""
 
     async def run(self, order: StudyOrder, out: Path, key_file: Path | None = None) -> SavedStudy:
         """key_file: gets the study's key. Raises as `_check_repeatable` and `collect_study`."""
         _check_repeatable(order, key_file)
+        order = self.completed.get(order, order)
         cohort = drop_implied(order.cohort, lambda name: column_key(name) in self.columns)
         order = replace(order, cohort=cohort)
         id = await studies.submit_study(self.client, self.key, order, self.sites)
@@ -169,8 +174,9 @@ async def open_sites(
             if not isinstance(table, InstalledApp)
         }
         files = await _in_thread(partial(map_files, files, sites))
-        for order in orders if files else ():
-            await _in_thread(partial(_check_order, order, files, scratch.root, tell))
+        check = partial(_check_order, files, sites.rules.cell_min, scratch.root, tell)
+        completed = {order: await _in_thread(partial(check, order)) for order in orders if files}
+        orders = [completed.get(order, order) for order in orders]
         columns = await _in_thread(partial(_check_names, files, orders))
         tell(note(CONSENT_TEXT if files else APP_CONSENT))
         for text in filter(None, (order.algorithm.own_consent(order.asked) for order in orders)):
@@ -191,7 +197,7 @@ async def open_sites(
             where = " in this process" if spec.is_one_process else ""
             text = f"{len(named)} sites are ready{where}; {invite(plan)}"
             tell(ProgressEvent("ready", text, {"explorer": page_of(plan)}))
-            yield StudyNetwork(layout, plan, network.client, named, tell, columns)
+            yield StudyNetwork(layout, plan, network.client, named, tell, columns, completed)
     if keep is not None:
         kept = describe_kept(layout)
         words = [f"{site.name}={format_address(site.address)}" for site in named]
@@ -316,14 +322,27 @@ def _flatten(frame: Any) -> pa.Table:
 
 
 def _check_order(
-    order: StudyOrder, files: Mapping[str, SiteFile], home: Path, tell: ProgressListener
-) -> None:
+    files: Mapping[str, SiteFile],
+    cell_min: int,
+    home: Path,
+    tell: ProgressListener,
+    asked: StudyOrder,
+) -> StudyOrder:
+    """Returns the order that is to run."""
     tell_loop = partial(trio.from_thread.run_sync, tell)
-    for text in _check_files(files, order):
+    notes, identifiers = _check_files(files, asked)
+    if (order := name_person(asked, identifiers, cell_min)) is not asked:
+        notes, _ = _check_files(files, order)
+        notes.append(
+            f"the identifier {quoted(order.options['person'])} repeats, so it is used as --person, "
+            f"which real sites would ask for; if the rows are independent, give {ACCEPT_REPEATS}"
+        )
+    for text in notes:
         tell_loop(note(text))
     origins = {name: file.find_origin() for name, file in files.items()}
     readings = {name: (files[name].path, own.reading, own.use) for name, own in origins.items()}
     run_checks(order, readings, home, tell_loop)
+    return order
 
 
 def _check_names(files: Mapping[str, SiteFile], orders: Sequence[StudyOrder]) -> frozenset[str]:
@@ -344,14 +363,19 @@ def _check_names(files: Mapping[str, SiteFile], orders: Sequence[StudyOrder]) ->
 
 def _check_file(
     file: SiteFile, needs: RowNeeds, cohort: Cohort
-) -> tuple[dict[str, CellKind], list[str]]:
+) -> tuple[dict[str, CellKind], list[str], list[IdentifierCount]]:
     origin = file.find_origin()
     return check_table(file.path, origin.reading, needs, cohort, origin.use.mapping)
 
 
-def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
-    """A site would not tell a submitter what is wrong in its file. These are the user's own."""
-    present, notes, cohort = {}, [], read_cohort(order.cohort)
+def _check_files(
+    files: Mapping[str, SiteFile], order: StudyOrder
+) -> tuple[list[str], dict[str, list[IdentifierCount]]]:
+    """A site would not tell a submitter what is wrong in its file. These are the user's own.
+
+    Returns notes, and the identifiers of each site.
+    """
+    present, identifiers, notes, cohort = {}, {}, [], read_cohort(order.cohort)
     for name, file in files.items():
         place = quoted(name) if file.is_copy else str(file.path)
         if file.path.is_dir() and order.algorithm.has_model and not order.needs.images:
@@ -360,7 +384,7 @@ def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
             )
             raise Invalid("wish_malformed", why)
         try:
-            kinds, own = _check_file(file, order.needs, cohort)
+            kinds, own, identifiers[name] = _check_file(file, order.needs, cohort)
         except Invalid as fault:
             why = fault.message.replace(str(file.path), place)
             raise Invalid(fault.code, why if place in why else f"{place}: {why}") from None
@@ -371,7 +395,7 @@ def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
         if len(lacking) == len(files) or (lacking and column in order.needs.complete):
             file, why = files[lacking[0]], f"no column {quoted(column)} in {listed(lacking)}"
             with suppress(Invalid):
-                kinds, _ = _check_file(file, RowNeeds(None), cohort)
+                kinds, *_ = _check_file(file, RowNeeds(None), cohort)
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
                 if default_name(0) in kinds:
                     why += "; if its first row has the names, say --header"
@@ -379,4 +403,4 @@ def _check_files(files: Mapping[str, SiteFile], order: StudyOrder) -> list[str]:
             if is_time and COMPOUND_NAME.fullmatch(column):
                 why += '; a calculation needs blanks, as in "end - start"'
             raise Invalid("unknown_column", why)
-    return notes
+    return notes, identifiers

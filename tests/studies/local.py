@@ -12,6 +12,7 @@ import pandas as pd
 import pyarrow as pa
 
 from compute.flower.array_files import ArrayFile
+from compute.studies.cohort import Cohort
 from compute.studies.course import StudyCourse
 from compute.studies.registry import find_algorithm, find_kind
 from compute.studies.result import decode_result, encode_result
@@ -24,6 +25,8 @@ from compute.studies.settings import read_settings, write_settings
 from tests.releases.last import LOCK
 
 OPEN = DisclosureRules(allows_two_sites=True, allows_site_figures=True)
+ANY_COLUMN = Cohort(accepted=("*",))
+"""With it, a study goes on although its sites differ."""
 VECTORS = Path(__file__).parents[1] / "vectors" / "studies"
 
 

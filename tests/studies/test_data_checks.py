@@ -1,4 +1,4 @@
-"""Every exact study warns of sites that disagree, and of persons with several rows."""
+"""Every exact study finds sites that disagree, and persons with several rows."""
 
 from dataclasses import dataclass, replace
 
@@ -10,7 +10,7 @@ import pytest
 from compute.contributor.studies.api import check_table
 from compute.sdk.studies import order_study
 from compute.studies.algorithm import VECTOR_BYTES_MAX, Algorithm, DataChecks
-from compute.studies.cohort import parse_where
+from compute.studies.cohort import Cohort, parse_where
 from compute.studies.quality.checking import COLUMNS_MAX
 from compute.studies.quality.differences import PollColumns
 from compute.studies.quality.tallies import tally_columns
@@ -25,7 +25,7 @@ from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.studies import StudyKind
 from testnet.trials.checks import run_checks
 from tests.studies import test_score
-from tests.studies.local import OPEN, begin, rows_of, run, trace
+from tests.studies.local import ANY_COLUMN, OPEN, begin, rows_of, run, trace
 from tests.studies.snapshots import snap
 from tests.studies.superseded import superseded
 from tests.studies.test_false_alarms import find_odd
@@ -68,14 +68,14 @@ def newest(kind):
     return find_algorithm(find_kind(kind).versions[-1])
 
 
-def warnings_of(kind, frames, folder, rules=WILLING, version=None, **options):
+def warnings_of(kind, frames, folder, rules=WILLING, version=None, accept=(), **options):
     """Those of the checks, through files and snapshots."""
     algorithm = superseded(kind, version) if version else newest(kind)
     settings, sites = algorithm.make(**OPTIONS[kind] | options), []
     for site, frame in enumerate(frames):
         frame.to_csv(path := folder / f"{site}.csv", index=False)
         sites.append(snap(path, needs=algorithm.needs(settings)).rows())
-    course = begin(algorithm, settings, len(frames), rules)
+    course = begin(algorithm, settings, len(frames), rules, cohort=Cohort(accepted=accept))
     list(course.run_locally(sites))
     return [text for text in course.result.warnings if text.startswith("At ")]
 
@@ -84,7 +84,7 @@ def warnings_of(kind, frames, folder, rules=WILLING, version=None, **options):
 def test_each_kind_names_the_odd_site_and_the_repeated_identifier(kind, tmp_path):
     frames = spoilt(*MISTAKES)
     frames[2]["PatientID"] = frames[2].index // 2
-    warnings = warnings_of(kind, frames, tmp_path)
+    warnings = warnings_of(kind, frames, tmp_path, accept=(*MISTAKES, "repeated-ids"))
     for column, (_, difference) in MISTAKES.items():
         (text,) = (text for text in warnings if f"'{column}'" in text)
         assert text.startswith("At 'site-1', ")
@@ -98,7 +98,9 @@ def test_a_validation_compares_the_inputs_of_its_model():
     first, *others = test_score.sites_of(test_score.people(300))
     settings, attachment = test_score.request_for(test_score.line())
     frames = [first.assign(x=first.x * 30, g=first.g + "x"), *others]
-    result = run(test_score.ALGORITHM, settings, frames, attachment=attachment)
+    with pytest.raises(Invalid, match=r"sites_differ.*--accept x"):
+        run(test_score.ALGORITHM, settings, frames, attachment=attachment)
+    result = run(test_score.ALGORITHM, settings, frames, attachment=attachment, cohort=ANY_COLUMN)
     (text,) = (text for text in result.warnings if text.startswith("At "))
     assert text.startswith("At 'site-0', column 'x' seems to have other units")
 
@@ -117,10 +119,11 @@ def test_version_1_checks_nothing(tmp_path):
 
 
 def test_an_error_tells_the_difference_behind_it(tmp_path):
+    logistic = {"formula": "ill ~ bmi", "family": "logistic", "accept": ("ill",)}
     with pytest.raises(Invalid, match=r"two values.*At 'site-1', column 'ill' .* other codes"):
-        warnings_of("regress", spoilt("ill"), tmp_path, formula="ill ~ bmi", family="logistic")
+        warnings_of("regress", spoilt("ill"), tmp_path, **logistic)
     with pytest.raises(Invalid, match=r"rows of one site.*At 'site-1', column 'sex' .* codes"):
-        warnings_of("regress", spoilt("sex"), tmp_path, CLOSED)
+        warnings_of("regress", spoilt("sex"), tmp_path, CLOSED, accept=("sex",))
 
 
 def test_no_check_follows_a_refusal_for_lack_of_consent():
@@ -147,7 +150,8 @@ def test_the_totals_show_neither_an_unused_identifier_nor_its_site():
     for site, name in enumerate(["mrn", "hiv_patient_id"]):
         sites = [rows_of(frame, algorithm.needs(settings)) for frame in spoilt()]
         sites[site] = replace(sites[site], repeated=RepeatedIdentifier(name, 9 + site))
-        list((course := begin(algorithm, settings, 3, CLOSED)).run_locally(sites))
+        course = begin(algorithm, settings, 3, CLOSED, cohort=Cohort(accepted=("repeated-ids",)))
+        list(course.run_locally(sites))
         assert "repeats" in course.result.warnings[0]
         states.add(course.state)
     assert len(states) == 1
@@ -301,7 +305,8 @@ def test_the_owner_and_the_user_of_own_files_get_the_name_of_an_unused_identifie
 
 def test_a_private_training_compares_only_the_users_own_files(tmp_path, caplog):
     schema = {"ill": [0, 1], "days": {"min": 0, "max": 3000}}
-    order, notes = order_study("train-private", label="ill", epsilon=1, schema=schema), []
+    accept, notes = ("days", "repeated-ids"), []
+    order = order_study("train-private", label="ill", epsilon=1, schema=schema, accept=accept)
     files = {site: (tmp_path / f"{site}.csv", TableOptions()) for site in "abc"}
     for (path, _), frame, visits in zip(files.values(), spoilt("days"), (2, 1, 1), strict=True):
         frame.assign(mrn=frame.index // visits).to_csv(path, index=False)

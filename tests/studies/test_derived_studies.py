@@ -87,7 +87,7 @@ def test_a_mapping_holds_for_its_site_and_needs_its_column(tmp_path, frames):
 )
 def test_a_threshold_does_not_hide_a_code_for_gaps(tmp_path, frames, kind, options):
     frames[2].loc[:9, "age"] = 999
-    result = conduct(tmp_path, frames, kind, "old = age >= 65", **options)
+    result = conduct(tmp_path, frames, kind, "old = age >= 65", accept="age", **options)
     assert any("'age' seems to have a number such as 0 or 999" in text for text in result.warnings)
     assert "'age'" not in str(result.tables)
 
@@ -107,7 +107,7 @@ def test_undefined_rows_are_told_to_the_owner_and_few_look_like_none(tmp_path, f
         assert regress(f"v = age / (age != {age})").facts["rows_incomplete"] is None
     assert "'v' cannot be calculated" in regress("v = sqrt(age - 50)").warnings[-1]
     order = order_study("describe", derive="v = 1 / (age - 30)")
-    (note,) = _check_files(write_files(tmp_path, frames), order)
+    (note,), _ = _check_files(write_files(tmp_path, frames), order)
     assert "'v' cannot be calculated in 1 of" in note
 
 

@@ -168,11 +168,11 @@ def test_sites_with_opposite_codes_are_noticed(surveys):
     result = run_on_files(surveys, "describe", columns=["health"], by="arm", tests=True)
     assert (levels_of(result, "health"), rank_tests(result)) == (sorted(HEALTH), {})
     assert "different codes" in str(result.warnings)
-    fitted = run_on_files(surveys, "regress", formula="y ~ as.numeric(health)")
+    fitted = run_on_files(surveys, "regress", formula="y ~ as.numeric(health)", accept="health")
     assert "label them differently" in str(fitted.warnings)
     cohort = {"where": "n > 1", "derive": "n = as.numeric(health)"}
-    chosen = run_on_files(surveys, "regress", formula="y ~ 1", **cohort)
-    assert "label them differently" in str(chosen.warnings)
+    with pytest.raises(Invalid, match=r"sites_differ.*label them differently.*--accept health"):
+        run_on_files(surveys, "regress", formula="y ~ 1", **cohort)
 
 
 def test_a_site_with_labels_but_no_codes_is_noticed(surveys, tmp_path):

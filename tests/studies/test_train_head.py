@@ -199,8 +199,8 @@ def test_classes_are_shown_first_and_a_lost_one_is_named(base, tmp_path):
 def test_a_site_with_other_names_for_its_classes_is_named(base, tmp_path):
     farms = write_farms(tmp_path, 18, lambda _, number: f"farm-{number % 3}")
     (farms[1] / "red").rename(farms[1] / "rot")
-    warnings = " ".join(train(farms, base=base).result.warnings)
-    assert "At 'site-1', column 'label' seems to have other codes" in warnings
+    with pytest.raises(Invalid, match="At 'site-1', column 'label' seems to have other codes"):
+        train(farms, base=base)
 
 
 def test_the_result_warns_if_each_site_has_offered_one_split(base, tmp_path):

@@ -103,6 +103,6 @@ def test_only_the_owner_learns_the_line_of_a_stray_cell(tmp_path, caplog, monkey
     assert "37" not in refusal.value.message
     for table, place in ((path, "a.csv, line 37"), (frame, "'a', row 36")):
         files = {"a": _as_file(table, DEFAULT_OPTIONS, tmp_path / "a.parquet")}
-        assert place in _check_files(files, order_study("regress", formula="e ~ t"))[0]
+        assert place in _check_files(files, order_study("regress", formula="e ~ t"))[0][0]
         with pytest.raises(Invalid, match=place):
             _check_files(files, order_study("describe", "t > 5"))

@@ -25,6 +25,7 @@ _SETTINGS_IN_WORDS: Final = {
     "meta_method": "method of the meta-analysis",
     "random_intercept": "a random intercept for each site",
     "competing": "values for competing events",
+    "accepted": "goes on despite what the checks of the data find in",
     "replaced": "start arrays that come from an earlier model",
 }
 """Other settings go by their names. New words for a released one would void open approvals."""

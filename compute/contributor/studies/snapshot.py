@@ -30,7 +30,12 @@ from compute.contributor.studies.chunks import (
 )
 from compute.contributor.studies.conditions import RowFlags
 from compute.contributor.studies.derived_sketches import DerivedSketcher
-from compute.contributor.studies.identifiers import RepeatCounter, word_repeated, word_untold
+from compute.contributor.studies.identifiers import (
+    IdentifierCount,
+    RepeatCounter,
+    word_repeated,
+    word_untold,
+)
 from compute.contributor.studies.images import ImageSummary, fix_files, open_folder
 from compute.contributor.studies.singling import CohortCounter, CohortCounts, find_singling
 from compute.contributor.studies.source import hiding_cause, list_offered, map_table, open_source
@@ -251,8 +256,11 @@ def check_table(
     needs: RowNeeds,
     cohort: Cohort,
     mapping: TableMapping = NO_MAPPING,
-) -> tuple[dict[str, CellKind], list[str]]:
-    """The kinds and notes of the user's own file. Raises as `load_table`, `StudyCells.check`."""
+) -> tuple[dict[str, CellKind], list[str], list[IdentifierCount]]:
+    """The kinds, notes and identifiers of the user's own file.
+
+    Raises as `load_table`, `StudyCells.check`.
+    """
     opened = nullcontext(open_folder(path, options)) if has_images(path) else None
     with opened or open_untyped(path, options) as source:
         origin = DataOrigin(path, TableUse(mapping=mapping), "")
@@ -263,10 +271,12 @@ def check_table(
             selection = _RowSelection(table, times, offered, origin, needs, cohort)
         except Invalid as fault:
             raise Invalid(fault.code, "; ".join([f"{path}: {fault.message}", *notes])) from None
-        if (repeated := selection.rehearse()) and not needs.privacy:
+        repeats = selection.rehearse()
+        unnamed = {*offered} - {match_column(name, offered) for name in selection.kinds}
+        if (repeated := repeats.find_most(unnamed)) and not needs.privacy:
             notes.append(f"{path}: {word_repeated(repeated)}")
         notes += (f"{path}: {text}" for text in selection.list_notes())
-    return selection.kinds, notes
+    return selection.kinds, notes, [*map(repeats.count, repeats.columns)]
 
 
 def _scan(
@@ -364,18 +374,18 @@ class _RowSelection:
         )
         return replace(manifest, types=self._times.list_types(self._table, self._names))
 
-    def rehearse(self) -> RepeatedIdentifier | None:
-        """Count `undefined`, and the identifiers that no result would name, without copying."""
-        repeats = RepeatCounter(name for name in self._offered if name not in self._names.values())
+    def rehearse(self) -> RepeatCounter:
+        """Count `undefined` and the offered identifiers, without copying."""
+        repeats = RepeatCounter(self._offered)
         if not (repeats.columns or self.cells.derived):
-            return None
+            return repeats
         names = self._list_read(*repeats.columns)
         cells = StudyCells(self._table, names, self.cells.derived, self._needs)
         for typed, rows in cells.parts():
             self._count_undefined(rows)
             is_complete = self._find_complete(self._choose_cells(typed, rows))
             repeats.add(typed, cells.select(self._cohort, rows).to_numpy() & is_complete)
-        return repeats.find_most(names)
+        return repeats
 
     def list_notes(self) -> list[str]:
         """What only the owner is told, after `write` or `rehearse`."""

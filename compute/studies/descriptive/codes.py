@@ -37,20 +37,22 @@ def order_by_codes(column: str, levels: Sequence[str], study: StudyFacts) -> Ask
     return sorted(levels, key=lambda level: (means_missing(level), codes[level]))
 
 
-def compare_codebooks(column: str, study: StudyFacts) -> Asking[None]:
-    """Warn if the codes of a column, which count as numbers, may differ or be absent at a site."""
+def compare_codebooks(column: str, study: StudyFacts) -> Asking[list[str]]:
+    """Say if the codes of a column, which count as numbers, may differ or be absent at a site."""
     sites, *sums = yield MarkCodebook(column)
+    findings = []
     if sites and _read_common(sites, *sums) is None:
-        study.warnings.append(
+        findings.append(
             f"The codes of column {in_quotes(column)} are used as numbers, but the sites label "
             "them differently. Unless each code means the same everywhere, the result is wrong."
         )
     if 0 < sites < study.kinds.get(match_column(column, study.kinds), ()).count("text"):
-        study.warnings.append(
+        findings.append(
             f"The codes of column {in_quotes(column)} are used as numbers, but some sites have "
             "only words there, which count as missing. To number the words at all sites, use "
             "as.numeric(factor(COLUMN, levels = c(…)))."
         )
+    return findings
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,4 +2,5 @@
 
 `checking` runs them beside an algorithm's own steps. `differences` finds the sites with other units
 or codes, from the `tallies` that each site keeps at home. `persons` finds repeated identifiers.
+A finding ends the study, unless its request names it: see `accepting`.
 """

@@ -1,4 +1,4 @@
-"""Runs the checks beside an algorithm's own steps, and words what they find."""
+"""Runs the checks beside an algorithm's own steps, and acts on what they find."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -12,6 +12,13 @@ from compute.studies.algorithm import (
     SumQuestion,
     relay,
     together,
+)
+from compute.studies.descriptive.codes import compare_codebooks
+from compute.studies.quality.accepting import (
+    ACCEPT_REPEATS,
+    REPEATED_IDS,
+    is_accepted,
+    refuse_columns,
 )
 from compute.studies.quality.differences import DIFFERENCES, OddSites, compare_columns
 from compute.studies.quality.persons import Repeats, find_repeats
@@ -35,7 +42,11 @@ _ADVICE: Final = {
         "If so, empty these cells, or name the number with the site's --missing, unless it is a "
         "real value in another column."
     ),
+    "unit": "Durations count as seconds, so the site must have seconds, or durations too.",
+    "zone": "Its times would count as UTC, so the site must add the zone in its table.",
 }
+_WARNING_VERSION_MAX: Final = 4
+"""Up to this version of an algorithm, no finding ends a study."""
 _SHIFTED_LABEL: Final = (
     "At {}, the label {} is much larger or smaller than elsewhere. That may be real, but check "
     "that all sites use the same units."
@@ -45,16 +56,18 @@ _SHIFTED_LABEL: Final = (
 def with_checks(
     conducting: Asking[StudyResult], checks: DataChecks, study: StudyFacts, bytes_max: int
 ) -> Asking[StudyResult]:
-    """Add what the checks find to an algorithm's warnings, or to its error.
+    """End an algorithm with what the checks find, or add it to its warnings or to its error.
 
     They join its first two steps that have room for them, so they cost no step of their own.
+    Raises Invalid: `sites_differ`, `persons_repeated`.
     """
     comparing = compare_columns(_choose_columns(checks, study), checks, study)
     beside = _ChecksBeside(comparing, checks, study, bytes_max)
     try:
         result = yield from relay(conducting, beside.join)
     except Invalid as fault:
-        if not beside.has_begun:  # After a refusal for lack of consent, nothing more may leave.
+        # After a refusal for lack of consent, nothing more may leave.
+        if fault is beside.refusal or not beside.has_begun:
             raise
         yield from beside.finish()
         if not (causes := word_differences(beside.differences, study, checks.label)[:CAUSES_MAX]):
@@ -62,7 +75,35 @@ def with_checks(
         why = f"{fault.message.removesuffix('.')}. This may be the cause: {' '.join(causes)}"
         raise Invalid(fault.code, why, *fault.traits, **fault.details) from None
     yield from beside.finish()
+    beside.require_accepted()
     return replace(result, warnings=[*beside.word(), *result.warnings])
+
+
+def check_codebooks(column: str, checks: DataChecks | None, study: StudyFacts) -> Asking[None]:
+    """Compare the labels of codes that count as numbers. Raises Invalid(`sites_differ`)."""
+    findings = yield from compare_codebooks(column, study)
+    refuses = checks and checks.refuses_differences and not is_accepted(column, checks.accepted)
+    if findings and refuses and study.version > _WARNING_VERSION_MAX:
+        raise refuse_columns([column], findings)
+    study.warnings.extend(findings)
+
+
+def refuse_differences(
+    differences: Mapping[str, OddSites], checks: DataChecks, study: StudyFacts, more: str = ""
+) -> Invalid | None:
+    """Make the error for the columns that differ, are used, and are not accepted, if there are any.
+
+    more: as for `refuse_columns`.
+    """
+    unused, refused = {*map(column_key, study.unused)}, {}
+    for column, flagged in differences.items():
+        untyped = "zone" if study.sites_with(column, "date") else "unit"
+        odd = flagged | dict.fromkeys(study.untyped.get(column, ()), untyped)
+        if odd and column_key(column) not in unused and not is_accepted(column, checks.accepted):
+            refused[column] = odd
+    if not refused:
+        return None
+    return refuse_columns(refused, word_differences(refused, study, checks.label), more)
 
 
 class _ChecksBeside:
@@ -81,12 +122,18 @@ class _ChecksBeside:
         self.has_begun = False
         self.differences: dict[str, OddSites] = {}
         self.repeats: Repeats | None = None
+        self.refusal: Invalid | None = None
+        # A column that a training leaves out may differ, so its choice comes first.
+        self._awaits_inputs = checks.holds_back and checks.columns is None
 
     def join(self, question: SumQuestion) -> Asking[list[int]]:
         """Ask a question of the algorithm, with that of the checks if both fit into a message."""
         if isinstance(question, RunRounds):  # They share no step, and their start sees all checks.
             yield from self.finish()
+            self.require_accepted()
             return (yield question)
+        if self._question is None and (self._study.inputs or not self._awaits_inputs):
+            self.require_accepted()
         parts = question.parts if isinstance(question, JointQuestion) else (question,)
         joint = self._question and JointQuestion((*parts, self._question))
         if joint is None or layout_bytes(joint.layout) > self._bytes_max:
@@ -98,6 +145,20 @@ class _ChecksBeside:
     def finish(self) -> Asking[None]:
         while self._question is not None:
             self._advance((yield self._question))
+
+    def require_accepted(self) -> None:
+        """Raise the refusal for all that the ended checks have found, if there is one."""
+        checks, study, of_persons = self._checks, self._study, ""
+        if study.version <= _WARNING_VERSION_MAX:
+            return
+        if self.repeats and checks.refuses_repeats and REPEATED_IDS not in checks.accepted:
+            of_persons = _refuse_repeats(self.repeats, checks)
+        if checks.refuses_differences:
+            self.refusal = refuse_differences(self.differences, checks, study, of_persons)
+        if of_persons and not self.refusal:
+            self.refusal = Invalid("persons_repeated", of_persons)
+        if self.refusal:
+            raise self.refusal
 
     def word(self) -> list[str]:
         warnings = word_differences(self.differences, self._study, self._checks.label)
@@ -149,11 +210,26 @@ def word_differences(
     ]
 
 
-def _word_repeats(repeats: Repeats, checks: DataChecks) -> str:
-    sites = list_names(repeats.sites) or "one site or more"
-    said = f"At {sites}, an identifier of persons repeats; the table's owner is told which."
+def _name_repeats(repeats: Repeats, most: int = 8) -> str:
+    sites = list_names(repeats.sites, most) or "one site or more"
     if repeats.columns:
-        said = f"At {sites}, the identifier {list_names(repeats.columns)} repeats."
+        return f"At {sites}, the identifier {list_names(repeats.columns, most)} repeats."
+    return f"At {sites}, an identifier of persons repeats; the table's owner is told which."
+
+
+def _refuse_repeats(repeats: Repeats, checks: DataChecks) -> str:
+    harm = "the scores too good" if checks.holds_back else "intervals and p-values wrong"
+    way = "Choose one row for each person with --where."
+    if checks.holds_back or checks.can_cluster:
+        way = "Name its column with --person, or choose one row for each person with --where."
+    return (
+        f"{_name_repeats(repeats, 2)} Several rows of one person would make {harm}. {way} If the "
+        f"rows are independent, give {ACCEPT_REPEATS}."
+    )
+
+
+def _word_repeats(repeats: Repeats, checks: DataChecks) -> str:
+    said = _name_repeats(repeats)
     if checks.holds_back:
         return (
             f"{said} A person's rows can be both learned and held back, which makes the scores too "

@@ -30,6 +30,8 @@ DIFFERENCES: Final = {
     "units": "seems to have other units",
     "codes": "seems to have other codes for its categories",
     "missing_code": "seems to have a number such as 0 or 999 in place of missing values",
+    "unit": "has plain numbers, where other sites have durations",
+    "zone": "has no time zone, where other sites have one",
 }
 VALUES_MIN: Final = 10
 """A site with fewer values is not compared."""

@@ -16,6 +16,7 @@ import numpy as np
 
 from compute.exact.quantize import Float64s, Int64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
+from compute.studies.quality.accepting import ACCEPT_REPEATS
 from compute.studies.regression.irls import cross_products
 from compute.studies.regression.newton import FRACTION_BITS
 from compute.studies.ring import SumLayout
@@ -73,7 +74,7 @@ def count_persons(column: str, width: int, study: StudyFacts) -> Asking[int]:
         raise Invalid(
             "model_disclosive",
             f"fewer than {rules.cell_min} persons have several rows, and errors by person could "
-            "show them; give --robust in place of --person",
+            f"show them; give --robust and {ACCEPT_REPEATS} in place of --person",
         )
     warn_of_few(persons, "persons", study)
     return persons

@@ -242,6 +242,7 @@ def _fit_features(
         raise Invalid("features_empty", " ".join([why, *(notes + study.warnings)[:5]]))
     study.warnings.extend(notes)
     study.unused.update(name for name, why in results.items() if isinstance(why, str))
+    study.inputs.update(name for name, why in results.items() if not isinstance(why, str))
     return dict(own for own in results.values() if not isinstance(own, str))
 
 

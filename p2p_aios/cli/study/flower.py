@@ -27,6 +27,7 @@ class AppStudyOptions(StudyOptions):
     table: ClassVar[str] = ""  # type: ignore[misc]
     where: ClassVar[None] = None  # type: ignore[misc]
     derive: ClassVar[None] = None  # type: ignore[misc]
+    accept: ClassVar[None] = None  # type: ignore[misc]
     rename: ClassVar[None] = None  # type: ignore[misc]
     recode: ClassVar[None] = None  # type: ignore[misc]
 

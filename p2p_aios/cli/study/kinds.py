@@ -1,6 +1,5 @@
 """`aios study KIND`: makes the command of each kind of study from the options that it declares."""
 
-import csv
 from collections.abc import Callable, Sequence
 from dataclasses import make_dataclass, replace
 from typing import Annotated, Any, Final
@@ -15,7 +14,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import make_command
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.flower import AppSites, AppStudyOptions, run_app
-from p2p_aios.cli.study.running import StudyOptions
+from p2p_aios.cli.study.running import StudyOptions, split_names
 from p2p_aios.cli.worker.studies import DisclosureOptions
 
 _WRITTEN: Final = {Sequence[str]: list[str], Sequence[int]: str}
@@ -99,6 +98,5 @@ def _parse(options: dict[str, DeclaredOption], own: Any) -> dict[str, Any]:
         if options[name].type == Sequence[int]:
             given[name] = parse_widths(value)
         elif (flag := options[name].flag) and flag.has_commas:
-            rows = csv.reader("\n".join(value).splitlines())  # A name with a comma has quotes.
-            given[name] = [text.strip() for row in rows for text in row]
+            given[name] = split_names(value)
     return given

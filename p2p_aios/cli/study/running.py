@@ -1,5 +1,6 @@
 """What all kinds of study share: their options, and the way from an order to a folder."""
 
+import csv
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -59,6 +60,14 @@ class StudyOptions:
             "NAME=EXPRESSION",
             'A new column, as in R: "old = age >= 65", "days = end - start", '
             '"band = cut(age, c(0, 50, Inf))". Or a label: "label(age) = \'Age\'". Repeat it.',
+        ),
+    ] = None
+    accept: Annotated[
+        list[str] | None,
+        option(
+            "A,B,…",
+            "Go on although these columns seem to have other units or codes at a site. "
+            "repeated-ids says that rows are independent although an identifier repeats.",
         ),
     ] = None
     rename: Annotated[
@@ -125,9 +134,8 @@ class StudyOptions:
 
         if base := asked.get("base"):
             fetch_study_base(base, bool(asked.get("text")), asked.get("model") == "lora")
-        order = order_study(
-            kind, self.where, derive=self.derive, purpose=self.purpose, table=self.table, **asked
-        )
+        asked |= {"derive": self.derive, "accept": split_names(self.accept or ())}
+        order = order_study(kind, self.where, purpose=self.purpose, table=self.table, **asked)
         out = self.out or Path("model" if order.algorithm.has_model else "study")
         if not self.tables:
             self.submit(order, out)
@@ -173,6 +181,11 @@ class StudyOptions:
             warn(_how_to_go_on(id, out))
             return None
         return collect(id, key, out)
+
+
+def split_names(texts: Sequence[str]) -> list[str]:
+    """Split the uses of an option at their commas. A name with a comma has quotes."""
+    return [name.strip() for row in csv.reader("\n".join(texts).splitlines()) for name in row]
 
 
 def collect(

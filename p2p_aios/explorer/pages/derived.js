@@ -29,16 +29,16 @@ const PHRASES = new Map(Object.entries({
 const quoted = (text) => JSON.stringify(text);
 const named = (name) => (/^[\p{L}_][\p{L}\d_.]*$/u.test(name) ? name : `\`${name}\``);
 
-/** Splits `spec.cohort` into a line for each derived column, and the rest. It can be any text. */
+/** Splits `spec.cohort` into a line for each derived column, the accepted findings, and the rest. It can be any text. */
 export function readCohort(text) {
   try {
-    const { derived = [], labels = [], ...rest } = JSON.parse(text);
-    if (!derived.length && !labels.length) return { condition: text, lines: [] };
+    const { derived = [], labels = [], accepted = [], ...rest } = JSON.parse(text);
+    if (!derived.length && !labels.length && !accepted.length) return { condition: text, lines: [] };
     const lines = [
       ...derived.map(({ name, steps }) => `${named(name)}: ${saySteps(steps)}`),
       ...labels.map((label) => `${named(label.column)} has the label ${quoted(label.text)}`),
     ];
-    return { condition: rest.terms.length ? JSON.stringify(rest) : "", lines };
+    return { condition: rest.terms.length ? JSON.stringify(rest) : "", lines, accepted: accepted.join(", ") };
   } catch {
     return { condition: text, lines: [] };
   }

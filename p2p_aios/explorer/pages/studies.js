@@ -95,7 +95,7 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
   const signers = record.sites.length - record.absent.length;
   const isPartial = status === "done" && record.absent.length > 0;
   const meaning = isPartial ? `${signers} of ${record.sites.length} sites have signed the result` : STATUSES[status][1];
-  const { condition, lines } = readCohort(spec.cohort);
+  const { condition, lines, accepted } = readCohort(spec.cohort);
   return html`
     <${Page} kind="Study" title=${Name(spec.kind)} id=${id}>
       <${Figures}>
@@ -120,6 +120,7 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
           ["Settings", html`<${Quote} text=${readable(spec.settings)} />`],
           ["Derived columns", lines.length ? lines.map((line) => html`<div><${Quote} text=${line} /></div>`) : null],
           ["Cohort", condition ? html`<${Quote} text=${condition} />` : "All rows"],
+          ["Waived checks", accepted ? html`<${Quote} text=${accepted} />` : null],
           ["Encrypted attachment", spec.attachment && html`<${Plain} id=${spec.attachment} />`],
           ["Budget", Number(spec.budget) === 0 ? null : html`<${Amount} units=${spec.budget} />, ${fate}`],
         ]} />

@@ -49,12 +49,14 @@ SURVIVALS: Final = {
     "lung": ("time", "status", "sex", "age"),
 }
 POSITIVE: Final = {"heart": 1, "bank": "yes", "crash": "dead"}
+ODD_COLUMNS: Final = {"heart": "chol"}
+"""Two hospitals write 0 for a missing cholesterol. The pooled rows have the same zeros."""
 RULES: Final = DisclosureRules(parameters_percent=50)
 """Longley has 7 parameters for 16 rows."""
 MILLIONS: Final = (1, 10)
 COMMANDS: Final = {
     "heart_regress": ("regress", "--formula", HEART, "--family", "logistic"),
-    "heart_train": ("train", "--label", "disease"),
+    "heart_train": ("train", "--label", "disease", "--accept", "chol"),
 }
 RUNS: Final = 3
 
@@ -136,7 +138,7 @@ class StudyBench:
             unseen = csv.read_csv(self.data / "sites" / name / "unseen.csv").drop_columns("origin")
             out = self.scratch / name
             model = train(unseen, label, contributors=2, rounds=3, out=out, quiet=True)
-            order = order_study("score", model=out, positive=positive)
+            order = order_study("score", model=out, positive=positive, accept=ODD_COLUMNS.get(name))
             metrics = self._run(f"{name}_score", LocalSites(sites), order).result.tables["metrics"]
             (auc,) = (row["estimate"] for row in metrics.records() if row["metric"] == "auc")
             place = [str(known) for known in model.classes].index(str(positive))

@@ -472,6 +472,12 @@ def _discloses(settings: DescribeSettings, _rules: DisclosureRules) -> str:
     return said
 
 
+def _choose_checks(settings: DescribeSettings) -> DataChecks:
+    """A description is the way to find differences. Only its tests need independent rows."""
+    has_tests = isinstance(settings, DescribeSettingsV2) and settings.has_tests
+    return DataChecks(columns=(), refuses_differences=False, refuses_repeats=has_tests)
+
+
 ALGORITHM: Final[Algorithm[DescribeSettings]] = Algorithm(
     StudyKind("describe", 5),
     DescribeSettingsV2,
@@ -481,7 +487,7 @@ ALGORITHM: Final[Algorithm[DescribeSettings]] = Algorithm(
     LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + RANK_STEPS_MAX + 4,
     discloses=_discloses,
     options=DescribeOptions,
-    checks=lambda _: DataChecks(columns=()),
+    checks=_choose_checks,
     title="descriptive statistics",
     repeats=Repeatability.ALWAYS,
     usual_steps=lambda settings: 20 + RANK_STEPS_MAX if settings.has_tests else 20,

@@ -33,7 +33,13 @@ from compute.studies.kinds.train_private.settings import (
 )
 from compute.studies.outcomes import known_positive
 from compute.studies.own_tables import OwnStudy, OwnTable
-from compute.studies.quality.checking import word_differences
+from compute.studies.quality.accepting import (
+    REPEATED_IDS,
+    is_accepted,
+    refuse_columns,
+    refuse_row_epsilon,
+)
+from compute.studies.quality.checking import refuse_differences, word_differences
 from compute.studies.quality.differences import compare_columns
 from compute.studies.rows import CellKind, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
@@ -53,17 +59,17 @@ UNFIT_SHARE: Final = 0.1
 
 
 def check(study: OwnStudy[PrivateSettings]) -> None:
-    """Raises Invalid(`wish_malformed`)."""
+    """Raises Invalid: `wish_malformed`, `sites_differ`, `persons_repeated`."""
     start = decode(AttachedStart, study.attachment, START_BYTES_MAX)
     option = "--public" if start.weights else "--schema"
     features = decode_features(start.features)
     reader = PrivateReader(study.settings, features, logs_misfits=False)
-    notes = [*_check_declared(features, option, study.tables), *_check_positive(features)]
+    notes = [*_check_declared(features, option, study), *_check_positive(features)]
     notes += doubt_features(features)
     for file in study.tables:
         merged = note_merged_cells(features, file.read_written())
         notes += (f"{file.site}: {note}" for note in merged)
-    for note in [*notes, *_compare_files(reader, study.tables)]:
+    for note in [*notes, *_compare_files(reader, study.tables, study.accepted)]:
         study.tell(ProgressEvent("note", note))
     if (public := study.options.get("public")) is not None:
         for table in study.tables:
@@ -82,9 +88,9 @@ def _check_public(public: pa.Table, site: str, own: pa.Table, used: Sequence[str
 
 
 def _check_declared(
-    features: d.FeaturesDocument, option: str, files: Sequence[OwnTable]
+    features: d.FeaturesDocument, option: str, study: OwnStudy[PrivateSettings]
 ) -> Iterator[str]:
-    tables = {file.site: TableColumns(file.read_written()) for file in files}
+    tables = {file.site: TableColumns(file.read_written()) for file in study.tables}
     for use in (features.label, *features.features):
         counts = {site: _count_unfit(use, *own.require([use.name])) for site, own in tables.items()}
         sites = [site for site, (unfit, filled) in counts.items() if unfit > UNFIT_SHARE * filled]
@@ -98,6 +104,8 @@ def _check_declared(
             why += f"are not among those of {option} ({listed(_values_of(use))})"
         if all(unfit == filled for unfit, filled in counts.values()):
             raise Invalid("wish_malformed", why)
+        if len(sites) < len(tables) and not is_accepted(use.name, study.accepted):
+            raise refuse_columns([use.name], [f"{why}, so the training would lack them."])
         yield f"{why}; the training goes on without these values"
 
 
@@ -108,7 +116,9 @@ def _check_positive(features: d.FeaturesDocument) -> Iterator[str]:
         yield f"the positive class is {positive}; for the other, give --positive {other}"
 
 
-def _compare_files(reader: PrivateReader, files: Sequence[OwnTable]) -> Iterator[str]:
+def _compare_files(
+    reader: PrivateReader, files: Sequence[OwnTable], accepted: tuple[str, ...]
+) -> Iterator[str]:
     """Run the checks of exact studies, here. Nothing of that enters the result."""
     features = reader.features
     uses = (features.label, *features.features)
@@ -120,10 +130,10 @@ def _compare_files(reader: PrivateReader, files: Sequence[OwnTable]) -> Iterator
             coded.append(reader.read(rows))
         sites.append(SiteRows(OneChunk(table), {}, rows.count, 0, place))
         if rows.repeated:
-            yield (
-                f"the identifier {quoted(rows.repeated.column)} repeats in {quoted(file.site)}; "
-                "the ε holds for a row, and protects a person with several rows less"
-            )
+            said = f"the identifier {quoted(rows.repeated.column)} repeats in {quoted(file.site)}"
+            if REPEATED_IDS not in accepted:
+                raise refuse_row_epsilon(said)
+            yield f"{said}; the ε holds for a row, and protects a person with several rows less"
 
     def add_sites(question: SumQuestion) -> list[int]:
         return [sum(values) for values in zip(*map(question.measure, sites), strict=True)]
@@ -133,6 +143,9 @@ def _compare_files(reader: PrivateReader, files: Sequence[OwnTable]) -> Iterator
     names, rules = tuple(file.site for file in files), DisclosureRules(allows_two_sites=True)
     study = StudyFacts(names, (), rules, b"", sum(rows.count for rows in sites), 0, kinds)
     odd = answer_all(compare_columns(list(numbers), DataChecks(), study), add_sites)
+    checks = DataChecks(label=features.label.name, accepted=accepted)
+    if refusal := refuse_differences(odd, checks, study):
+        raise refusal
     yield from word_differences(odd, study, features.label.name)
     if count := sum(len(own.labels) for own in coded):
         shape = shape_of(features, reader.settings.counts)

@@ -16,6 +16,7 @@ from typing import Any, Final
 import numpy as np
 
 from compute.export.api import OddValueWarning, TrainedModel
+from compute.studies.cohort import Cohort
 from compute.studies.course import StudyCourse
 from compute.studies.kinds.fedavg.algorithm import ALGORITHM
 from compute.studies.result import StudyResult
@@ -100,7 +101,8 @@ def compare_trainings(work: Work, seed: int) -> dict[str, float]:
 def train_network(work: Work, **options: Any) -> StudyResult:
     settings: Any = ALGORITHM.make(work.label, **work.options | options)
     needs, names = ALGORITHM.needs(settings), tuple(map(str, range(len(work.sites))))
-    course = StudyCourse(ALGORITHM, settings, names, (RULES,) * len(names), bytes(32))
+    cohort = Cohort(accepted=("*",))  # These sites are meant to differ.
+    course = StudyCourse(ALGORITHM, settings, names, (RULES,) * len(names), bytes(32), cohort)
     with open_rows(work.sites, needs) as sites:
         allowed = [replace(rows, modules=frozenset(needs.modules)) for rows in sites]
         for _ in course.run_locally(allowed):

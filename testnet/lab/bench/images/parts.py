@@ -106,7 +106,8 @@ class ImagesBench:
 
         self.report(f"{name}: training")
         folders, (unseen, truth) = _link_sites(work, files, labels, sites), self._list(name, "test")
-        seconds, _ = _run(work, "study", "train", *folders, "--base", encoding.BASE, "-o", "model")
+        options = "--base", encoding.BASE, "--accept", "label"  # The sites have other classes.
+        seconds, _ = _run(work, "study", "train", *folders, *options, "-o", "model")
         self.figures[f"{name}_command_s"] = round(seconds, 1)
         said = load_model(work / "model").predict(unseen)
         self.figures[f"{name}_accuracy_percent"] = _percent(said == truth)

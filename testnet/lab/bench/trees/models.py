@@ -86,13 +86,15 @@ def open_course(
     frames: Sequence[Any], conduct: Callable[..., Any] | None = None, **options: Any
 ) -> Iterator[tuple[StudyCourse, list[SiteRows]]]:
     """conduct: in place of the algorithm's own."""
-    order = order_study("train-private" if "epsilon" in options else "train", **options)
+    # The sites may differ in any column, since the pooled peers get the same values.
+    order = order_study("train-private" if "epsilon" in options else "train", accept="*", **options)
     algorithm, names = find_algorithm(order.kind), tuple(map(str, range(len(frames))))
     settings = read_settings(algorithm.settings, order.settings)
     with open_rows(frames, order.needs) as read:
         sites = [replace(rows, attachment=order.attachment) for rows in read]
         algorithm = replace(algorithm, conduct=conduct or algorithm.conduct)
-        yield StudyCourse(algorithm, settings, names, (RULES,) * len(names), bytes(32)), sites
+        rules, cohort = (RULES,) * len(names), read_cohort(order.cohort)
+        yield StudyCourse(algorithm, settings, names, rules, bytes(32), cohort), sites
 
 
 @contextmanager
