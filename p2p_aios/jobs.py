@@ -8,11 +8,11 @@
 of the same kind, or else of Arrow, with a row for each: the columns in `keep`, the results, and
 `error`.
 
-Whoever can read the network can read what the model gets and returns. With `confidential=True`,
-each part is encrypted for its worker, who can be anybody unless you name `workers`. `max_cost`, in
-AIOS, agrees to that and bounds the price: without it nothing is sent. The same call goes on after
-an interruption, and pays nothing twice. A local model that the network lacks is sent too, and has
-the same readers.
+Each part is encrypted for its worker, who can be anybody unless you name `workers`. With
+`confidential=False`, whoever can read the network can read what the model gets and returns.
+`max_cost`, in AIOS, agrees to that and bounds the price: without it nothing is sent. The same call
+goes on after an interruption, and pays nothing twice. A local model that the network lacks is sent
+too, and has the same readers.
 
 All functions take the `JobKeywords`, raise `AiosError`, and also work under a running event loop.
 Two more keywords change what they return:
@@ -102,7 +102,7 @@ def embed(
     """Calculate a vector for each text or image in the column `text`.
 
     The result has the columns `embedding`, `is_cut` and `error`. Nothing is sent without
-    `max_cost`, and the rows are public without `confidential=True`.
+    `max_cost`.
     """
     wishes = read_wishes(options)
     return run_batch(BatchRequest("embed", read_inputs, rows, model, text, keep, wishes))
@@ -140,7 +140,7 @@ def predict(
     """Predict the label of each row, with a trained model or a pretrained classifier of texts.
 
     The result has the columns `prediction`, `probability_CLASS` for each class, and `error`.
-    Nothing is sent without `max_cost`, and the rows are public without `confidential=True`.
+    Nothing is sent without `max_cost`.
     """
     request = "predict", read_features, rows, model, text, keep, read_wishes(options)
     return run_batch(BatchRequest(*request, positive, threshold, columns))
@@ -174,7 +174,7 @@ def rerank(
     """Score how well each document in the column `text` fits its query.
 
     The result has the columns `score`, `is_cut` and `error`, and the rows stay in their order.
-    Nothing is sent without `max_cost`, and the rows are public without `confidential=True`.
+    Nothing is sent without `max_cost`.
     """
     if query is not None and (list_files(rows) or not isinstance(query, str)):
         raise wrong_wish("`query` is one text for a table in memory; otherwise add such a column")
@@ -211,7 +211,7 @@ def chat(
     """Answer each prompt, or list of messages, in the column `text`.
 
     The result has the columns `answer`, `finish_reason`, the whole `response` as JSON, and `error`.
-    Nothing is sent without `max_cost`, and the rows are public without `confidential=True`.
+    Nothing is sent without `max_cost`.
     """
     if list_files(rows) and (request or text is not None):
         raise wrong_wish("a file has whole requests; for `text` or `request`, load it as a table")
@@ -244,7 +244,6 @@ def train(
 ) -> JobModel | JobPrice | None:
     """Train a model on a table, texts or chats. Two workers calculate each step.
 
-    Nothing is sent without `max_cost`, and the rows and the model are public without
-    `confidential=True`. `JobTrainKeywords` has the settings.
+    Nothing is sent without `max_cost`. `JobTrainKeywords` has the settings.
     """
     return run_training(rows, out, overwrite, {"label": label, **options})

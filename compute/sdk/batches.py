@@ -35,10 +35,12 @@ from compute.sdk.buying.batch import FileBatch as FileBatch
 from compute.sdk.buying.batch import OnBatchRows as OnBatchRows
 from compute.sdk.buying.batch import read_last_run
 from compute.sdk.buying.cancelling import Cancellation, cancel_job, stop_batch
+from compute.sdk.buying.confidential.terms import CheckEffort as CheckEffort
 from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.confidential.terms import ConfidentialQuote as ConfidentialQuote
 from compute.sdk.buying.confidential.terms import DisputeOutcome as DisputeOutcome
 from compute.sdk.buying.confidential.terms import PartDispute as PartDispute
+from compute.sdk.buying.confidential.terms import Secrecy as Secrecy
 from compute.sdk.buying.core.state import ORDERS_MAX as ORDERS_MAX
 from compute.sdk.buying.journal import (
     JOURNAL_SUFFIX,

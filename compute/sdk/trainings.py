@@ -37,7 +37,7 @@ from compute.planning.training_job import plan_training
 from compute.pretrained.api import OnStep, quietly
 from compute.sdk.buying.cancelling import cancel_training
 from compute.sdk.buying.confidential import secrecy
-from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute
+from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute, Secrecy
 from compute.sdk.buying.confidential.training import BoughtStates, ConfidentialTraining
 from compute.sdk.buying.core.state import BoughtTrial
 from compute.sdk.buying.journal import (
@@ -57,7 +57,7 @@ from compute.sdk.buying.prices import (
     count_spent,
     require_within,
 )
-from compute.sdk.buying.reading import find_training, read_tariff, require_funds
+from compute.sdk.buying.reading import find_training, has_trainings, read_tariff, require_funds
 from compute.sdk.buying.signed import count_fees, find_trials
 from compute.sdk.buying.trial_prices import TrainingQuote as TrainingQuote
 from compute.sdk.buying.trial_prices import (
@@ -174,7 +174,7 @@ class FileTraining:
         """If it has another training's states, `_journal` is a draft until `run` orders."""
         self._confidential: ConfidentialTraining | None = None
         """Set while the last quote is for a confidential training."""
-        self._choices: Confidentiality | None = None
+        self._choices: Secrecy = None
 
     @property
     def has_passed(self) -> bool:
@@ -222,6 +222,8 @@ class FileTraining:
         self._quoted, self._choices = None, terms.confidential
         (chain, _), tariff = await client.chain(), await read_tariff(client)
         terms.check(tariff.params)
+        terms = await self._choose_secrecy(client, key.address, terms)
+        self._choices = terms.confidential
         if terms.confidential:
             quote = await self._quote_confidential(client, key, terms, price_only)
         else:
@@ -243,6 +245,7 @@ class FileTraining:
         approve: only for a confidential training, since a public one never exceeds its quote.
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `finish_training`.
         """
+        terms = await self._choose_secrecy(client, key.address, terms)
         if self._choices:
             secrecy.require_quoted_secrecy(replace(self._choices, twice=False), terms.confidential)
         if self._quoted != ((await client.chain())[0], key.address, terms):
@@ -275,12 +278,29 @@ class FileTraining:
             fees=cost.fees,
         )
 
+    async def _choose_secrecy(
+        self, client: Client, account: Address, terms: TrainingTerms
+    ) -> TrainingTerms:
+        """Fill in an unstated choice. Only a training that was ordered in public stays so."""
+        if terms.confidential is not None:
+            return terms
+        journal, (chain, _) = self._on_disk, await client.chain()
+        if not (journal.is_confidential and journal.has_orders):
+            await self._resume_legacy(client, account, terms)
+            ids = _list_ids(self.plan, account, terms)
+            is_noted = journal.read("fact", "identity") == sha256(b"".join(ids))
+            is_noted &= journal.has_orders and journal.read("fact", "chain") == chain
+            if is_noted or await has_trainings(client, ids):
+                self._warn(secrecy.GOES_ON_IN_PUBLIC)
+                return replace(terms, confidential=False)
+        return replace(terms, confidential=Confidentiality())
+
     async def _quote_confidential(
         self, client: Client, key: KeyPair, terms: TrainingTerms, price_only: bool
     ) -> TrainingQuote:
         if self._on_disk.read("fact", "chain") == (await client.chain())[0]:
             await count_fees(client, self._on_disk)
-            await self._require_ended(client, self._on_disk, "is public; finish it")
+            await self._require_ended(client, self._on_disk, "is public; finish it with --public")
         if self._source.is_dir():
             self._warn(f"if {self._source} is a registered dataset, nothing checks its terms")
         if self._on_disk.is_confidential and not self._is_kept(self.plan):
@@ -298,7 +318,7 @@ class FileTraining:
         price_only: bool,
     ) -> TrainingQuote:
         if self._on_disk.is_confidential:
-            secrecy.require_same_secrecy(self._on_disk, None)
+            secrecy.require_same_secrecy(self._on_disk, False)
         self._confidential = None
         await self._find_trials(client, key.address, terms)
         workers = await self._write_orders(client, key, terms, tariff)
@@ -371,7 +391,7 @@ class FileTraining:
 
     async def _resume_legacy(self, client: Client, account: Address, terms: TrainingTerms) -> None:
         """Take an earlier release's plan if that is paid for. A model of 0.13.1 is trained anew."""
-        journal, (chain, _) = self._journal, await client.chain()
+        journal, (chain, _) = self._on_disk, await client.chain()
 
         def is_noted(plan: FitPlan) -> bool:
             return journal.read("fact", "identity") == sha256(

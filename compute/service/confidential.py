@@ -14,11 +14,6 @@ NOT_SECRET: Final = (
     "the rows and results of a job are not secret: everybody can read and keep them, or on a "
     "private network every member"
 )
-PUBLIC_TRAINING: Final = (
-    "this training is public, because the node's default concerns only batches; its rows and its "
-    "model are not secret: everybody can read and keep them, or on a private network every member; "
-    'for a confidential one, give "confidential": true'
-)
 OPERATOR_READS: Final = (
     "this node is the buyer, so its operator and whoever has its token can read all rows and "
     "results"
@@ -27,7 +22,6 @@ STILL_SHARED: Final = (
     "the file is also in the node's shared store, because others have stored or used it too; "
     "whoever knows its CID can read it there, unlike a file from PUT /job/file"
 )
-HOW_TO_BE_PUBLIC: Final = 'if everybody may read the rows, order anew with "confidential": false'
 _FORM: Final = (
     "`confidential` is true, false, null, or an object with any of workers (a list of up to "
     f"{NAMED_WORKERS_MAX:,} addresses), check (a number), twice and dispute (true or false)"

@@ -14,16 +14,13 @@ from compute.batch.api import ReadingOptions
 from compute.fitting.api import FitOptions
 from compute.sdk.batches import BatchCost, BatchTerms, FileBatch, cancel_batch, open_batch
 from compute.sdk.buying.cancelling import cancel_training
+from compute.sdk.buying.confidential.advice import describe_effort
 from compute.sdk.buying.journal import journal_place, open_part_journal, training_journal_place
 from compute.sdk.buying.prices import count_spent
 from compute.sdk.buying.quotes import BatchQuote
 from compute.sdk.buying.trial_prices import TrainingTerms
 from compute.service.book import BookedJob, JobBook, SavedRows
-from compute.service.confidential import (
-    HOW_TO_BE_PUBLIC,
-    OPERATOR_READS,
-    read_choice,
-)
+from compute.service.confidential import OPERATOR_READS, read_choice
 from compute.service.faults import describe_fault, reword
 from compute.service.models import ServedModels
 from compute.service.phases import JobPhase
@@ -48,7 +45,6 @@ from p2p_aios.types.node_jobs import (
     MODEL,
     NOTES_MAX,
     OUTPUT,
-    JobFault,
     JobProgress,
     JobQuote,
     JobTrial,
@@ -126,8 +122,8 @@ class ServedJob:
     @property
     def _terms(self) -> BatchTerms:
         job = self._job
-        confidential = read_choice(job.confidential) if job.confidential else None
-        return BatchTerms(max_cost=job.max_cost, confidential=confidential)
+        choices = read_choice(job.confidential) if job.confidential else None
+        return BatchTerms(max_cost=job.max_cost, confidential=choices or False)
 
     def cancel(self) -> None:
         if self._job.state.is_open:
@@ -149,7 +145,11 @@ class ServedJob:
                         await (self._run_training(options) if options else self._run_batch())
             except Exception as error:  # noqa: BLE001
                 # Boundary: the job fails alone, and gets back what it has locked.
-                self._book.note(self._id, state=NodeJobState.CANCELLING, error=self._fault(error))
+                self._book.note(
+                    self._id,
+                    state=NodeJobState.CANCELLING,
+                    error=describe_fault(error, self._folder),
+                )
         if self._job.state is NodeJobState.CANCELLING:
             await self._withdraw()
         self.outcome = self._job
@@ -269,12 +269,17 @@ class ServedJob:
         quote = await batch.quote(means.client, means.key.address, terms, price_only=job.is_quote)
         self._tell(*batch.notes)
         if job.state is NodeJobState.PREPARING:
-            self._book.note(self._id, quote=self._show_quote(quote))
+            self._note_quote(quote)
             more = batch.sent_bytes + RESULT_RATIO * batch.result_bytes + LINE_BYTES * quote.rows
             is_large = quote.rows > SMALL_ROWS_MAX or batch.sent_bytes > SMALL_BYTES_MAX
             claim = partial(means.disk.claim, self._folder, more, is_certain=is_large)
             await trio.to_thread.run_sync(claim)
         return quote
+
+    def _note_quote(self, quote: "BatchQuote | TrainingQuote") -> None:
+        self._book.note(self._id, quote=self._show_quote(quote))
+        if self._job.is_quote:
+            self._tell(*describe_effort(quote.check))
 
     def _show_quote(self, quote: "BatchQuote | TrainingQuote") -> JobQuote:
         price = Amount(quote.payment + quote.fees), quote.payment, quote.fees
@@ -309,7 +314,7 @@ class ServedJob:
         self._tell(*training.notes)
         await self._reading.aclose()
         if self._job.state is NodeJobState.PREPARING:
-            self._book.note(self._id, quote=self._show_quote(quote))
+            self._note_quote(quote)
         if self._job.is_quote:
             return self._end_quote()
         self._book.reserve(self._id, quote.spent + quote.payment + quote.fees)
@@ -355,7 +360,7 @@ class ServedJob:
         except Exception as error:  # noqa: BLE001
             # Boundary: nobody knows what it has spent, so all that was set aside counts.
             cost = self._job.cost
-            self._book.note(self._id, error=self._job.error or self._fault(error))
+            self._book.note(self._id, error=self._job.error or describe_fault(error, self._folder))
         if needs_salvage(self._book, self._job):
             await self._salvage()
         state = NodeJobState.FAILED if self._job.error else NodeJobState.CANCELLED
@@ -400,7 +405,7 @@ class ServedJob:
                     break
         except Exception as error:  # noqa: BLE001
             # Boundary: the journal keeps them, and a later call tries again.
-            return self._tell(f"{_UNSAVED}: {self._fault(error).message}")
+            return self._tell(f"{_UNSAVED}: {describe_fault(error, self._folder).message}")
         job = self._job
         total = job.progress.total
         progress = JobProgress(total - saved.missing_rows, total) if saved else job.progress
@@ -442,14 +447,6 @@ class ServedJob:
         notes = list(dict.fromkeys((*self._job.notes, *told)))
         del notes[1 : 1 - NOTES_MAX]  # The first says who can read the rows.
         self._book.note(self._id, notes=tuple(notes))
-
-    def _fault(self, error: Exception) -> JobFault:
-        fault = describe_fault(error, self._folder)
-        if self._job.confidential and fault.code == "no_worker":
-            return replace(
-                fault, message=reword(f"{fault.message}; {HOW_TO_BE_PUBLIC}", self._folder)
-            )
-        return fault
 
 
 def needs_salvage(book: JobBook, job: BookedJob) -> bool:

@@ -12,12 +12,7 @@ import trio
 
 from compute.batch.api import read_record
 from compute.service.book import BookedJob, JobBook
-from compute.service.confidential import (
-    PUBLIC_TRAINING,
-    STILL_SHARED,
-    choose_confidential,
-    describe_readers,
-)
+from compute.service.confidential import STILL_SHARED, choose_confidential, describe_readers
 from compute.service.course import UNFETCHED, JobMeans, ServedJob, needs_salvage
 from compute.service.faults import describe_fault
 from compute.service.inputs import find_input, store_input
@@ -76,12 +71,12 @@ class JobDesk:
         disk: JobDisk,
         allowed: AllowedBases,
         nursery: trio.Nursery,
-        is_confidential: bool = False,
+        is_confidential: bool = True,
     ) -> None:
         """The open jobs of the book go on in `nursery`."""
         self._client, self._book, self._nursery = client, book, nursery
         self.is_confidential = is_confidential
-        """The default for new batches."""
+        """The default for new jobs."""
         models = ServedModels(client, allowed, book.root)
         turns = trio.CapacityLimiter(RUNNING_JOBS_MAX), trio.CapacityLimiter(LARGE_JOBS_MAX)
         self.means = JobMeans(client, key, book, disk, models, *turns, JobReadings(book))
@@ -171,11 +166,8 @@ class JobDesk:
 
     async def _resolve(self, asked: RunRows, request: Hash) -> BookedJob:
         model, options, is_training = "", None, asked.task is NodeJobTask.TRAIN
-        given = json.loads(asked.confidential)
-        choice = choose_confidential(given, self.is_confidential and not is_training)
+        choice = choose_confidential(json.loads(asked.confidential), self.is_confidential)
         notes = [describe_readers(choice, is_training=is_training)]
-        if is_training and self.is_confidential and given is None:
-            notes = [PUBLIC_TRAINING]
         if choice and asked.file and await self._client.has_blob(asked.file):
             notes.append(STILL_SHARED)
         if not is_training:

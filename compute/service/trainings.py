@@ -18,6 +18,7 @@ _PRICE_ADVICE: Final = re.compile(r"(; |, so )(?:(?!, so )[^;])*--price[^;]*")
 _OPTIONS: Final = tuple(field.name for field in fields(FitOptions) if field.name != "reading")
 _PARAMETERS: Final = {
     **{name: name for name in (*_OPTIONS, "max_cost", "confidential", "check", "twice")},
+    "public": "confidential: false",
     "worker": "workers",
     "no_dispute": "dispute: false",
 }

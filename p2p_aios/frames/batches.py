@@ -18,7 +18,6 @@ import pyarrow.parquet as pq
 from compute.batch.api import ReadingOptions, RowTask, TableTask, choose_model
 from compute.export.image_rows import FILE_COLUMN
 from compute.sdk.batches import BatchTerms, FileBatch, cancel_batch, open_batch
-from compute.sdk.buying.confidential.advice import describe_readers
 from compute.sdk.buying.journal import full_name
 from compute.sdk.buying.prices import count_spent
 from p2p_aios.codec import schema
@@ -210,7 +209,8 @@ def _quote(call: PythonCall, batch: FileBatch, *, price_only: bool) -> tuple[Job
         workers=own.workers,
         quota_wait_s=own.quota_wait_s,
         is_private=own.is_private,
-        readers=tuple(map(call.reword, describe_readers(own))),
+        readers=tuple(map(call.reword, own.readers)),
+        check=own.check,
     )
     return quote, own.done_parts < own.parts
 
@@ -231,7 +231,7 @@ def _buy(call: PythonCall, batch: FileBatch, source: _Source) -> int:
         summary = call.ask(lambda client: batch.run(client, call.access.key, terms, show))
     except (AiosError, KeyboardInterrupt) as fault:
         if count_spent(batch.cost()) and not source.out.exists():
-            advise_going_on(call, source.out)
+            advise_going_on(call, source.out, is_confidential=batch.is_confidential)
             if isinstance(fault, AiosError) and (unfinished := _rescue(call, batch, source, fault)):
                 raise unfinished from fault
         raise

@@ -30,18 +30,18 @@ class JobKeywords(TypedDict, total=False):
     that others read the rows. Without it, nothing is sent or paid."""
     local: bool
     """Calculate on this machine, for free."""
-    confidential: bool
-    """Encrypt each part for its worker, which still reads it. Otherwise, whoever can read the
-    network can read the rows and the results."""
+    confidential: bool | None
+    """False makes the job public: whoever can read the network can then read the rows, the results
+    and the model. By default, each part is encrypted for its worker, which still reads it."""
     workers: str | Sequence[str] | None
-    """With `confidential`: the addresses of the only workers that get rows. Default: anybody."""
+    """The addresses of the only workers that get rows. Default: anybody."""
     check: float | None
-    """With `confidential`: the share of the work that is repeated on this machine, from 0 to 1.
+    """The share of the work that is repeated on this machine, from 0 to 1.
     Default: 1/64, or 1/8 of a training."""
     twice: bool
-    """With `confidential`: pay a second worker, and compare the results. A training always does."""
+    """Pay a second worker, and compare the results. A training always does."""
     dispute: bool
-    """With `confidential`: whether validators may be shown a row whose result is wrong. Of a
+    """Whether validators may be shown a row whose result is wrong. Of a
     training, they then see all rows. Default: True."""
     quiet: bool
     """Print no price and no progress, but still warnings."""

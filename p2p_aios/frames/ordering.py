@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 
 import trio
 
-from compute.sdk.batches import Cancellation
-from compute.sdk.buying.confidential.advice import CHECKING_ADVICE
+from compute.sdk.batches import Cancellation, CheckEffort
+from compute.sdk.buying.confidential.advice import CHECKING_ADVICE, describe_effort
 from compute.sdk.buying.journal import is_cancel_waiting, journal_place, training_journal_place
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.frames.access import NodeAccess, find_access
@@ -49,6 +49,8 @@ class JobPrice:
     """Whether only members of the network can read a public job. Otherwise everybody can."""
     readers: tuple[str, ...] = ()
     """Sentences that say who can read what."""
+    check: CheckEffort | None = None
+    """The seconds and the memory that this machine's own check needs. None for a public job."""
 
 
 class PythonCall:
@@ -123,6 +125,7 @@ class PythonCall:
         price += f", of which {quote.spent:f} are spent." if quote.spent else "."
         if quote.quota_wait_s:
             price += f" The node's quota holds it up for {describe_duration(quote.quota_wait_s)}."
+        price = " ".join((price, *describe_effort(quote.check)))
         if self.wishes.max_cost is None:
             remedy = "Agree with `max_cost`, or calculate here with `local=True`"
             raise Invalid("batch_unconfirmed", f"nothing was sent. {price} {warning} {remedy}")
@@ -161,7 +164,7 @@ def open_call(wishes: JobWishes) -> Iterator[PythonCall]:
         call.tell()
 
 
-def advise_going_on(call: PythonCall, out: Path) -> None:
+def advise_going_on(call: PythonCall, out: Path, *, is_confidential: bool) -> None:
     """Say what becomes of a job whose call has stopped."""
     if is_cancel_waiting(out, call.access.key.address):
         return
@@ -169,7 +172,7 @@ def advise_going_on(call: PythonCall, out: Path) -> None:
         "Repeat the call to go on: nothing is paid twice. What is ordered is still calculated and "
         f"paid, until `cancel=True` or `aios job cancel {shlex.quote(str(out))}` ends it."
     )
-    if call.wishes.confidential:
+    if is_confidential:
         warn(reword(CHECKING_ADVICE))
 
 

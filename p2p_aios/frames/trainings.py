@@ -165,6 +165,7 @@ def _quote(call: PythonCall, training: FileTraining, *, price_only: bool) -> Job
         quota_wait_s=own.quota_wait_s,
         is_private=own.is_private,
         readers=tuple(map(call.reword, own.readers)),
+        check=own.check,
     )
 
 
@@ -179,7 +180,7 @@ def _buy(call: PythonCall, training: FileTraining, folder: Path, out: Path) -> T
     try:
         summary = call.ask(lambda node: training.run(node, call.access.key, terms, _listen(call)))
     except AiosError, KeyboardInterrupt:
-        advise_going_on(call, out)
+        advise_going_on(call, out, is_confidential=quote.check is not None)
         raise
     call.tell(f"The model is trained for {in_aios(summary.paid + summary.fees):f} AIOS in all.")
     return summary

@@ -7,7 +7,7 @@ from decimal import Decimal
 from difflib import get_close_matches
 from typing import Any, Final
 
-from compute.sdk.batches import Confidentiality
+from compute.sdk.batches import Confidentiality, Secrecy
 from compute.sdk.trainings import FitOptions
 from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.errors import Invalid
@@ -36,7 +36,7 @@ class JobWishes:
     token: str | None = field(default=None, repr=False)
     checkpoint: GivenPath | None = None
     profile: str | None = None
-    confidential: bool = False
+    confidential: bool | None = None
     workers: str | Sequence[str] | None = None
     check: float | None = None
     twice: bool = False
@@ -52,18 +52,23 @@ class JobWishes:
                 raise wrong_wish(f"`{name}` must be a whole number")
         for name in ("max_cost", "price"):
             self.amount(name)
-        for name in ("confidential", "twice", "dispute"):
+        if self.confidential not in (True, False, None):
+            raise wrong_wish("`confidential` must be True or False")
+        for name in ("twice", "dispute"):
             if getattr(self, name) not in (True, False):
                 raise wrong_wish(f"`{name}` must be True or False")
         self.confidentiality()
 
-    def confidentiality(self) -> Confidentiality | None:
-        """Read the options of a confidential job. None for a public one."""
-        if not self.confidential:
-            if self.workers is not None or self.check is not None or self.twice or not self.dispute:
-                why = "`workers`, `check`, `twice` and `dispute` need `confidential=True`"
-                raise wrong_wish(why)
+    def confidentiality(self) -> Secrecy:
+        """Read the options that say who reads the rows. None if none is given."""
+        is_usual = self.workers is None and self.check is None and not self.twice and self.dispute
+        if self.confidential is None and is_usual:
             return None
+        if self.confidential is not None and not self.confidential:
+            if not is_usual:
+                why = "`workers`, `check`, `twice` and `dispute` do not fit `confidential=False`"
+                raise wrong_wish(why)
+            return False
         named = name_columns(self.workers)
         # An empty list, or a used-up iterator, must not come to mean anybody.
         if self.workers is not None and not (named and isinstance(self.workers, Collection)):
@@ -97,6 +102,7 @@ _ARGUMENTS: Final = {
     **READING,
     **{name: name for name in _PLAIN},
     **{name: f"{name}=True" for name in ("local", "quote", "overwrite", "confidential", "twice")},
+    "public": "confidential=False",
     "worker": "workers",
     "no_dispute": "dispute=False",
     "force": "overwrite=True",

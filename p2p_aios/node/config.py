@@ -32,7 +32,6 @@ are in the genesis (`params`).
     [jobs]                              # to pay for `job.run`; it needs rpc.token
     key = "jobs.pem"
     limit = "100"                       # AIOS, for all jobs together
-    confidential = true                 # encrypt batches for their workers
 
     [bitcoin]                           # for a validator that reports dormant bitcoin
     blocks = "~/.bitcoin/blocks"        # or: core = "http://127.0.0.1:8332"
@@ -219,8 +218,8 @@ class JobsSection:
     """The largest input of a job, also when it is unpacked."""
     disk_mib: Annotated[int, Range(1, 1 << 30)] = DISK_MIB
     """What uploads, jobs and their results may keep on the disk together."""
-    confidential: bool = False
-    """Whether a batch is confidential if its call does not say. New nodes write true."""
+    confidential: bool = True
+    """Whether a batch or a training is confidential if its call does not say."""
 
 
 @dataclass(frozen=True, slots=True)

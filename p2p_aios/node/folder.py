@@ -108,7 +108,7 @@ listen = {rpc_listen}
 # [jobs]                            # to pay for job.run; it needs rpc.token
 # key = "jobs.pem"                  # the wallet
 # limit = "100"                     # AIOS that all jobs together may cost
-# confidential = true               # keep this line: without it, batches are public by default
+# confidential = true               # false makes a job public if its call does not say
 # models = ["sentence-transformers/*"]      # by default compute.bases
 # api_keys = []                     # for OpenAI's Batch API: tables with name, key and limit
 # file_mib = 4096                   # the largest input of a job

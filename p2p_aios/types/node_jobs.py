@@ -91,14 +91,13 @@ class RunRows:
     max_cost: Annotated[Amount | None, Since(5)] = None
     """The most that the job may cost, with its fees and all that it repeats."""
     confidential: Annotated[JsonValue, Since(5)] = JSON_NULL
-    """Whether the job is encrypted for its workers: true, false, or null for the node's default.
-    In place of true, an object with any of `workers`, `check`, `twice` and `dispute`."""
+    """Whether the job is encrypted for its workers: true, false for a public job, or null for the
+    node's default, which is true unless its operator has changed it. In place of true, an object
+    with any of `workers`, `check`, `twice` and `dispute`."""
 
     def is_confidential(self, by_default: bool) -> bool:
-        """Apply the node's default, which concerns only batches."""
-        if self.confidential == JSON_NULL:
-            return by_default and self.task is not NodeJobTask.TRAIN
-        return self.confidential != "false"
+        """Apply the node's default if the call does not say."""
+        return by_default if self.confidential == JSON_NULL else self.confidential != "false"
 
 
 @dataclass(frozen=True, slots=True)

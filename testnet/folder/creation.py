@@ -295,7 +295,7 @@ def _offer_jobs(layout: Layout, plan: Plan, payer: KeyPair) -> None:
     file = layout.node(plan.nodes[0].name) / "config.toml"
     config = tomlkit.parse(file.read_text(encoding="utf-8")).unwrap()
     config["rpc"] |= {"token": secrets.token_hex(16), "trusts_loopback": True}
-    config["jobs"] = {"key": "jobs.pem", "limit": JOBS_LIMIT, "confidential": True}
+    config["jobs"] = {"key": "jobs.pem", "limit": JOBS_LIMIT}
     save_keystore(file.with_name("jobs.pem"), payer, None)
     write_text(file, tomlkit.dumps(config), mode=0o600)
 

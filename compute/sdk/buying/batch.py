@@ -29,6 +29,7 @@ from compute.batch.parts import RowResult
 from compute.sdk.buying.confidential import secrecy
 from compute.sdk.buying.confidential.batch import ConfidentialBatch
 from compute.sdk.buying.confidential.summary import add_orders, record_parts
+from compute.sdk.buying.confidential.terms import Confidentiality
 from compute.sdk.buying.core.pricing import list_affordable, list_present
 from compute.sdk.buying.core.state import Goal
 from compute.sdk.buying.core.step import CALCULATING, describe_phase
@@ -114,6 +115,11 @@ class FileBatch:
         return Hash(self._journal.read("fact", "identity"))
 
     @property
+    def is_confidential(self) -> bool:
+        """Whether its parts are encrypted. That is known after `quote`."""
+        return self._journal.is_confidential
+
+    @property
     def first_job(self) -> Hash | None:
         """The job of a part, if possible of a paid one."""
         jobs = (part.job for part in self._journal.parts if part.job)
@@ -182,7 +188,7 @@ class FileBatch:
         `max_cost_exceeded`, `batch_differs`, `confidentiality_differs`, `file_exists`,
         `model_not_accepted`.
         """
-        self._quoted = terms
+        self._quoted = terms = await self._choose_secrecy(client, terms)
         orders = await self._plan(client, terms)
         with secrecy.naming_open_parts(self._journal):
             return await quote_batch(
@@ -202,6 +208,7 @@ class FileBatch:
         Batches of one key can run at the same time, with one `client`.
         Raises Invalid: `job_refunded`, `job_cancelled`; and as `quote` and `approve`.
         """
+        terms = await self._choose_secrecy(client, terms)
         secrecy.require_quoted_secrecy(self._quoted.confidential, terms.confidential)
         await self.quote(client, key.address, terms)
         job_key = secrecy.read_job_key(self._journal)
@@ -255,6 +262,18 @@ class FileBatch:
         name = None if out is None else full_name(out)
         return await trio.to_thread.run_sync(self._open_output().write_finished, name)
 
+    async def _choose_secrecy(self, client: Client, terms: BatchTerms) -> BatchTerms:
+        """Fill in an unstated choice. Only the very rows that were ordered in public go on so."""
+        if terms.confidential is not None:
+            return terms
+        journal = self._journal
+        is_public = journal.has_orders and not journal.is_confidential
+        if not (is_public and await self._resume((await client.chain())[0])):
+            return replace(terms, confidential=Confidentiality())
+        secrecy.require_uncancelled(journal)
+        self._warn(secrecy.GOES_ON_IN_PUBLIC)
+        return replace(terms, confidential=False)
+
     async def _require_begun(self, chain: Hash) -> None:
         if not await self._resume(chain):
             why = "the input or the model has changed; restore it to get the finished rows"
@@ -262,7 +281,7 @@ class FileBatch:
 
     def _last_terms(self) -> BatchTerms:
         choices = secrecy.read_choices(self._journal)
-        return BatchTerms(max_cost=self._journal.read_bound(), confidential=choices)
+        return BatchTerms(max_cost=self._journal.read_bound(), confidential=choices or False)
 
     async def _buy(
         self,

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from compute.sdk.buying.confidential.terms import Confidentiality
+from compute.sdk.buying.confidential.terms import Confidentiality, Secrecy
 from compute.sdk.buying.core.records import BatchCost, PartEntry
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
@@ -50,12 +50,16 @@ class BatchTerms:
     window_blocks: int | None = None
     max_cost: Amount | None = None
     """The most that all its runs may spend together, with all fees. None sets no bound."""
-    confidential: Confidentiality | None = None
-    """With it, each part is encrypted for its worker. `BatchQuote.readers` says who reads what."""
+    confidential: Secrecy = None
+    """False makes the batch public. Otherwise each part is encrypted for its worker, unless the
+    batch has begun in public. `BatchQuote.readers` says who reads what."""
 
     def __post_init__(self) -> None:
-        if not isinstance(self.confidential, Confidentiality | None):
-            raise Invalid("arguments_malformed", "confidential takes a `Confidentiality`, or None")
+        if not (
+            self.confidential is False or isinstance(self.confidential, Confidentiality | None)
+        ):
+            why = "confidential takes a `Confidentiality`, or False for a public job"
+            raise Invalid("arguments_malformed", why)
 
     def check(self, params: Params, window_max: int | None = None) -> None:
         """Refuse terms that the chain forbids. Raises Invalid(`arguments_malformed`)."""

@@ -7,7 +7,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from compute.sdk.buying.confidential.batch import ConfidentialBatch
-from compute.sdk.buying.confidential.terms import ConfidentialQuote
+from compute.sdk.buying.confidential.terms import CheckEffort, ConfidentialQuote
 from compute.sdk.buying.core import pricing
 from compute.sdk.buying.core.results import count_unordered
 from compute.sdk.buying.core.state import Buyer
@@ -57,6 +57,8 @@ class BatchQuote:
     """None for a public batch."""
     readers: tuple[str, ...] = ()
     """Sentences that say who can read what."""
+    check: CheckEffort | None = None
+    """None for a public batch."""
 
 
 class PartPrice(NamedTuple):
@@ -123,6 +125,7 @@ async def quote_batch(
         spent=spent,
         confidential=orders.describe_secrecy() if isinstance(orders, ConfidentialBatch) else None,
         readers=orders.describe_readers(is_private=is_private),
+        check=orders.estimate_check(left) if isinstance(orders, ConfidentialBatch) else None,
     )
 
 

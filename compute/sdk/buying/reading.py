@@ -51,6 +51,14 @@ async def find_training(client: Client, id: Hash) -> TrainingJob | None:
         raise
 
 
+async def has_trainings(client: Client, ids: Sequence[Hash]) -> bool:
+    """Tell whether the chain has all of these public trainings."""
+    for id in ids:
+        if await find_training(client, id) is None:
+            return False
+    return True
+
+
 async def find_progress(client: Client, id: Hash) -> TrainingProgress | None:
     """Read for what a training waits, and who has declined it. None if the node is too old."""
     try:

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.fitting.api import PART_MS, FitPlan, PlannedTrial
-from compute.sdk.buying.confidential.terms import Confidentiality
+from compute.sdk.buying.confidential.terms import OR_PUBLIC, CheckEffort, Secrecy
 from compute.sdk.buying.offers import (
     DRAWN,
     STARTING_TESTNET,
@@ -45,18 +45,19 @@ class TrainingTerms:
     """Another number orders the same training anew, and pays it again."""
     max_cost: Amount | None = None
     """The most that all its runs may spend together, with all fees. None sets no bound."""
-    confidential: Confidentiality | None = None
-    """With it, each part is encrypted for its two workers, and this machine compares them."""
+    confidential: Secrecy = None
+    """False makes the training public. Otherwise each part is encrypted for its two workers, and
+    this machine compares them, unless the training has begun in public."""
 
     def __post_init__(self) -> None:
         BatchTerms(confidential=self.confidential)
-        if self.confidential is not None:
+        if self.confidential:
             self.confidential.for_training()
             if self.data is not None:
                 raise Invalid(
                     "confidential_unsupported",
                     "only a public training can be linked to a --dataset on the chain, which then "
-                    "checks its terms; nothing was sent",
+                    f"checks its terms; nothing was sent; {OR_PUBLIC}",
                 )
 
     def check(self, params: Params) -> None:
@@ -96,6 +97,8 @@ class TrainingQuote:
     """The chance that the buyer repeats an agreed part. None for a public training."""
     readers: tuple[str, ...] = ()
     """Sentences that say who can read what."""
+    check: CheckEffort | None = None
+    """None for a public training."""
 
 
 async def find_trainers(

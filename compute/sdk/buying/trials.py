@@ -52,7 +52,7 @@ class TrialOrders:
         teller = PartTeller([trial.id for trial in self.trials], judge, self.on_progress)
         tariff = await read_tariff(self.client)
         work = describe_training(self.journal, self.trials[0].work)
-        buyer = load_buyer(self.journal, work, BatchTerms(), tariff)
+        buyer = load_buyer(self.journal, work, BatchTerms(confidential=False), tariff)
         buyer.trials, self._uploader = self.trials, Uploader(self.client, tariff.params)
         driver = Driver(self.client, self.journal, buyer, self, self.on_progress)
         await driver.run(self.key, approve_all, tell_parts)

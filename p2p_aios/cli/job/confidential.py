@@ -1,4 +1,4 @@
-"""The options of `aios job run` that make a job confidential, and how its disputes are told."""
+"""The options of `aios job run` that say who reads the rows, and how its disputes are told."""
 
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Annotated, Any, ClassVar
@@ -11,7 +11,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.units import Address
 
 if TYPE_CHECKING:
-    from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute
+    from compute.sdk.buying.confidential.terms import PartDispute, Secrecy
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,11 @@ class ConfidentialFlags:
 
     is_confidential: Annotated[
         bool,
-        typer.Option("--confidential", help="Encrypt each part for its worker, which reads it."),
+        typer.Option("--confidential", help="The default: encrypt each part for its worker."),
+    ] = False
+    is_public: Annotated[
+        bool,
+        typer.Option("--public", help="Publish rows, results and model. Validators check them."),
     ] = False
     workers: Annotated[
         list[str] | None,
@@ -41,20 +45,22 @@ class ConfidentialFlags:
         bool, typer.Option("--no-dispute", help="Show validators no row, even a wrong one.")
     ] = False
 
-    def terms(self) -> "Confidentiality | None":
-        """Read the options, and refuse those that do not fit together. None for a public job."""
+    def terms(self) -> "Secrecy":
+        """Read the options, and refuse those that do not fit together. None if none is given."""
         from compute.sdk.buying.confidential.terms import Confidentiality
 
-        if not self.is_confidential:
-            for flag, is_given in (
-                ("--worker", bool(self.workers)),
-                ("--check", self.check is not None),
-                ("--twice", self.twice),
-                ("--no-dispute", self.no_dispute),
-            ):
-                if is_given:
-                    raise typer.BadParameter(f"{flag} needs --confidential")
-            return None
+        flags = {
+            "--confidential": self.is_confidential,
+            "--worker": bool(self.workers),
+            "--check": self.check is not None,
+            "--twice": self.twice,
+            "--no-dispute": self.no_dispute,
+        }
+        given = [flag for flag, is_given in flags.items() if is_given]
+        if not given:
+            return False if self.is_public else None
+        if self.is_public:
+            raise typer.BadParameter(f"{given[0]} does not fit --public")
         workers = tuple(map(_parse_worker, self.workers or ()))
         share = None if self.check is None else _parse_share(self.check)
         return checked(Confidentiality)(workers, share, self.twice, not self.no_dispute)

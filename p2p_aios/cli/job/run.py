@@ -225,7 +225,7 @@ def _buy(
                 "Repeat the command to go on: nothing paid is lost. `aios job cancel "
                 f"{shlex.quote(flags.out)}` ends the batch, and writes its finished rows."
             )
-            if terms.confidential:
+            if quote.confidential:
                 warn(CHECKING_ADVICE)
         raise
 
@@ -252,10 +252,8 @@ def _lasting_id(quote: "BatchQuote") -> Hash | None:
 
 
 def _tell_quote(quote: "BatchQuote", terms: "BatchTerms") -> None:
-    from compute.sdk.buying.confidential.advice import describe_readers
-
-    id, told = _lasting_id(quote), quote_fields(quote)
-    told |= {"batch": id.hex() if id else None, "readers": describe_readers(quote)}
+    id = _lasting_id(quote)
+    told = quote_fields(quote) | {"batch": id.hex() if id else None}
     if quote.confidential:
         told["confidential"]["workers"] = [*map(format_address, quote.confidential.workers)]
     emit_either(told, *_describe_quote(quote, terms, id))
@@ -263,7 +261,7 @@ def _tell_quote(quote: "BatchQuote", terms: "BatchTerms") -> None:
 
 def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", id: Hash | None) -> Iterator[str]:
     from compute.sdk.batches import ORDERS_MAX
-    from compute.sdk.buying.confidential.advice import describe_readers
+    from compute.sdk.buying.confidential.advice import describe_effort
 
     ordered, total = quote.parts - quote.unpaid_parts, Amount(quote.payment + quote.fees)
     if id:
@@ -278,6 +276,7 @@ def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", id: Hash | None) -
         check = f"this machine repeats {own.checked_rows:,} of the rows{second}"
         is_checked = own.checked_rows or own.copies > 1 or not quote.parts
         yield f"Check: {check if is_checked else 'none, so false results go unnoticed'}"
+    yield from describe_effort(quote.check)
     yield from describe_quota(quote)
     price = f"about {format_amount(total)} AIOS, of which {format_amount(quote.fees)} are fees"
     earlier = f" (earlier runs: {format_amount(quote.spent)} AIOS)" if quote.spent else ""
@@ -293,7 +292,7 @@ def _describe_quote(quote: "BatchQuote", terms: "BatchTerms", id: Hash | None) -
         "If a worker is caught cheating, its parts that had passed are ordered and paid again, and "
         f"so is a lost result. {bound}"
     )
-    yield from describe_readers(quote)
+    yield from quote.readers
 
 
 @contextmanager

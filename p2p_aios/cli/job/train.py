@@ -37,8 +37,8 @@ from p2p_aios.types.datasets import PROMISES, DataUse, Purpose
 from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
+    from compute.sdk.batches import Secrecy
     from compute.sdk.trainings import (
-        Confidentiality,
         FileTraining,
         FitOptions,
         TrainingQuote,
@@ -112,7 +112,7 @@ class TrainingOrderFlags:
         int, _option("attempt", "N", "Another number than 0 buys the same training anew.")
     ] = 0
     dataset: Annotated[
-        str | None, _option("dataset", "ID", "The registered dataset that INPUT comes from.")
+        str | None, _option("dataset", "ID", "With --public: the dataset that INPUT comes from.")
     ] = None
     purpose: Annotated[
         str | None,
@@ -123,7 +123,7 @@ class TrainingOrderFlags:
         _option("promise", "TERM", "A condition of the dataset that you keep. Repeatable."),
     ] = None
 
-    def terms(self, confidential: "Confidentiality | None" = None) -> "TrainingTerms":
+    def terms(self, confidential: "Secrecy" = None) -> "TrainingTerms":
         from compute.sdk.trainings import TrainingTerms
 
         price, max_cost = parse_coins(self.price), parse_coins(self.max_cost)
@@ -170,7 +170,7 @@ def train(
 
     \b
     aios job run train houses.csv --label price --search 16 -o model
-    aios job run train houses.csv --label price -o model --confidential
+    aios job run train houses.csv --label price -o model --public
     aios job run train tickets.csv --text text --label topic --base OWNER/NAME -o model
     aios job run train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o model
     """
@@ -197,7 +197,7 @@ def train(
         elif order.is_quote:
             quote = _quote(training, signer, terms, price_only=True)
             # The ids of a confidential one follow from a key, which only its first order keeps.
-            is_lasting = quote.spent or not terms.confidential
+            is_lasting = quote.spent or quote.check is None
             ids = {"trainings": [id.hex() for id in quote.trainings if is_lasting]}
             emit_either({"event": "quote"} | quote_fields(quote) | ids, *_describe_quote(quote))
             return
@@ -233,7 +233,7 @@ def _buy(
                 "Repeat the command to go on: no part is paid twice. What is still ordered is "
                 f"trained and paid without you, until `aios job cancel {shlex.quote(out)}` ends it."
             )
-            if terms.confidential:
+            if quote.check:
                 warn(CHECKING_ADVICE)
         raise
 
@@ -248,6 +248,8 @@ def _quote(
 
 
 def _describe_quote(quote: "TrainingQuote") -> tuple[str, ...]:
+    from compute.sdk.buying.confidential.advice import describe_effort
+
     ordered, total = quote.parts - quote.unordered_parts, Amount(quote.payment + quote.fees)
     price = f"Price: at most {format_amount(total)} AIOS"
     price += f", of which {format_amount(quote.fees)} are fees"
@@ -262,6 +264,7 @@ def _describe_quote(quote: "TrainingQuote") -> tuple[str, ...]:
         f"Parts: at most {quote.parts:,}" + (f" (ordered earlier: {ordered:,})" if ordered else ""),
         f"Workers: {quote.workers}. Two calculate each part, and both are paid.",
         *check,
+        *describe_effort(quote.check),
         *describe_quota(quote),
         price,
         *quote.readers,

@@ -1,9 +1,12 @@
 """What the command and `p2p_aios.jobs` tell their users about confidential jobs."""
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from compute.sdk.buying.confidential.terms import CheckEffort
+from compute.sdk.buying.pacing import describe_bytes
 from p2p_aios.ledger.compute.parts import NOT_AUDITED, envelope_of
 from p2p_aios.ledger.compute.queries import JobView
+from p2p_aios.progress import describe_duration
 from p2p_aios.types.confidential import (
     CHECK_BLOCKS,
     NOT_CHECKED,
@@ -13,11 +16,8 @@ from p2p_aios.types.confidential import (
     CheckStage,
 )
 
-if TYPE_CHECKING:
-    from compute.sdk.buying.quotes import BatchQuote
-
 CHECKING_ADVICE: Final = (
-    "Go on soon, with --confidential and the same options: "
+    "Go on soon, with the same options: "
     f"{CHECK_BLOCKS:,} blocks after its delivery, a part is paid without your check, and "
     "its results can be lost."
 )
@@ -37,11 +37,12 @@ _ENDS: Final = {
 }
 
 
-def describe_readers(quote: "BatchQuote") -> tuple[str, ...]:
-    """Say who can read what, and how a public batch that has not begun can have fewer readers."""
-    if quote.confidential or quote.spent:
-        return quote.readers
-    return *quote.readers, "With --confidential, each part is encrypted for its worker."
+def describe_effort(effort: CheckEffort | None) -> tuple[str, ...]:
+    """Give a quote's sentence about the buyer's own check, if it has one."""
+    if effort is None:
+        return ()
+    time, memory = describe_duration(max(1, effort.work_s)), describe_bytes(effort.memory_bytes)
+    return (f"The buyer's own check takes about {time} of one core, and {memory} of memory.",)
 
 
 def describe_check(job: JobView) -> str:

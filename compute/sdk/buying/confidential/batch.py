@@ -20,7 +20,12 @@ from compute.batch.parts import PartCodec
 from compute.sdk.buying.confidential.checking import check_copies
 from compute.sdk.buying.confidential.parts import EncryptedParts, Outputs
 from compute.sdk.buying.confidential.secrecy import name_readers, require_job_key
-from compute.sdk.buying.confidential.terms import ConfidentialQuote
+from compute.sdk.buying.confidential.terms import (
+    OR_PUBLIC,
+    PROGRAM_BYTES,
+    CheckEffort,
+    ConfidentialQuote,
+)
 from compute.sdk.buying.core.draw import share_sample
 from compute.sdk.buying.core.messages import Check, Checked
 from compute.sdk.buying.core.results import count_unordered, list_unordered
@@ -83,7 +88,7 @@ class ConfidentialBatch:
         most = HELD_BYTES_MAX - self.buyer.copies * PART_BYTES_MAX
         if model > most and not self.model.spec.brought_mib:
             why = f"nodes pass on a model of at most {describe_bytes(most)}; use --local"
-            raise Invalid("job_too_large", why)
+            raise Invalid("job_too_large", f"{why}; {OR_PUBLIC}")
         rows = sum(count * parts[number].rows for number, count in copies.items())
         row_bytes = spool.sent_bytes(spool.has_columns) / spool.count
         row_bytes += GROUP_BYTES / self.group_rows
@@ -96,6 +101,14 @@ class ConfidentialBatch:
         return ConfidentialQuote(
             self.group_rows, checked, choices.copies, choices.may_dispute, choices.workers
         )
+
+    def estimate_check(self, numbers: Sequence[int]) -> CheckEffort:
+        """Estimate what it takes to repeat the sample of these parts."""
+        parts, sample = self.journal.parts, self.sample_rows
+        work_ms = sum(parts[n].work_ms * sample[n] / parts[n].rows for n in numbers)
+        # A model that travels is held in plain, encrypted and loaded.
+        model_bytes = self.task.base_bytes + 3 * sum(map(len, self.task.blobs))
+        return CheckEffort(work_ms / 1000, PROGRAM_BYTES + model_bytes)
 
     def describe_readers(self, *, is_private: bool) -> tuple[str, ...]:
         """Say who can read what. is_private: whether only members can read the network."""

@@ -11,6 +11,7 @@ import trio
 
 from compute.batch.encryption import EncryptedModel, PartCipher
 from compute.sdk.buying.confidential.secrecy import require_job_key
+from compute.sdk.buying.confidential.terms import OR_PUBLIC
 from compute.sdk.buying.core import messages as m
 from compute.sdk.buying.core.pricing import price_accusation
 from compute.sdk.buying.core.records import Order
@@ -87,7 +88,13 @@ class EncryptedParts:
         model_bytes, sample = sum(map(len, model.blobs)), self.contents.sample_rows
         buyer.encryption = Encryption(model.spec, model_bytes, accusing_fee, sample)
         if buyer.goal is Goal.BUY:  # A machine that cannot check must find that out before it pays.
-            await trio.to_thread.run_sync(self.contents.prepare_check)
+            try:
+                await trio.to_thread.run_sync(self.contents.prepare_check)
+            except Unavailable as fault:
+                if fault.code != "memory_exhausted" or self.journal.has_orders:
+                    raise
+                why = f"this machine cannot check the results: {fault.message}; {OR_PUBLIC}"
+                raise Unavailable(fault.code, why, *fault.traits, **fault.details) from None
 
     async def carry(self, effect: m.Effect) -> m.Event | None:
         """Carry out an effect that needs the job's key."""
@@ -123,8 +130,12 @@ class EncryptedParts:
             allowance = replace(allowance, room_bytes=room)
             model = [max(len(blob), UPLOAD_BYTES_MIN) for blob in self.contents.model.blobs]
             copies = [max(part_bytes, UPLOAD_BYTES_MIN)] * self.buyer.copies
-            require_fit(allowance, model)
-            require_fit(allowance, [*model, *copies], remedy)
+            public = "" if self.journal.has_orders else f"; {OR_PUBLIC}"
+            try:
+                require_fit(allowance, model)
+                require_fit(allowance, [*model, *copies], remedy)
+            except Invalid as fault:
+                raise Invalid(fault.code, fault.message + public) from None
 
     async def _upload(self, number: int, order: SubmitJob, offer: BatchOffer) -> m.Event | None:
         """Encrypt a part for one worker, and upload it. None if the node has changed meanwhile."""

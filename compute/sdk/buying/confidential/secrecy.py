@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.batch.api import KEY_SUFFIX, read_key, write_key
-from compute.sdk.buying.confidential.terms import Confidentiality
+from compute.sdk.buying.confidential.terms import Confidentiality, Secrecy
 from compute.sdk.buying.journal import PartJournal
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, require
@@ -21,7 +21,7 @@ PAID_ANEW: Final = (
     "the finished output, its record or its options have changed, and no node keeps confidential "
     "results; so the batch has to be paid anew"
 )
-_USUAL: Final = Confidentiality()
+GOES_ON_IN_PUBLIC: Final = "this job has begun in public, so it goes on in public"
 
 
 def read_job_key(journal: PartJournal) -> JobKey | None:
@@ -49,7 +49,7 @@ def note_secrecy(journal: PartJournal, key: JobKey, choices: Confidentiality) ->
         journal.note_fact("choices", json.dumps(asdict(choices), default=bytes.hex).encode())
 
 
-def require_same_secrecy(journal: PartJournal, wanted: Confidentiality | None) -> None:
+def require_same_secrecy(journal: PartJournal, wanted: Secrecy) -> None:
     """Refuse a run that lacks an option of the last one. Other values are taken as meant.
 
     This also holds after the end, since the next batch for an output mostly has similar rows.
@@ -57,30 +57,50 @@ def require_same_secrecy(journal: PartJournal, wanted: Confidentiality | None) -
     """
     if not journal.has_orders:
         return
+    cancel = "" if journal.has_ended else "end it with `aios job cancel`, and "
+    anew = f"{cancel}delete {journal.path} or name another output"
     if (begun := read_choices(journal)) is None:
         if wanted and not journal.has_ended:
             raise Invalid(
                 "confidentiality_differs",
                 "the unfinished batch for this output is public, and its sent rows stay so; finish "
-                "it without --confidential, or end it with `aios job cancel`",
+                "it with --public, or end it with `aios job cancel`",
             )
+    elif not wanted:
+        raise Invalid(
+            "confidentiality_differs",
+            "the job for this output is confidential; leave out --public. To order a public one, "
+            f"{anew}",
+        )
     elif lacking := _list_lacking(begun, wanted):
-        cancel = "" if journal.has_ended else "end it with `aios job cancel`, and "
         raise Invalid(
             "confidentiality_differs",
             f"the job for this output was ordered with {' '.join(lacking)}; add that. To order "
-            f"anew without it, {cancel}delete {journal.path} or name another output",
+            f"anew without it, {anew}",
         )
 
 
-def require_quoted_secrecy(quoted: Confidentiality | None, wanted: Confidentiality | None) -> None:
+def require_uncancelled(journal: PartJournal) -> None:
+    """Refuse to guess how a cancelled public batch goes on: its unsent rows are still secret.
+
+    Raises Invalid(`confidentiality_differs`).
+    """
+    if journal.read("fact", "cancelled") and not journal.read("fact", "written"):
+        raise Invalid(
+            "confidentiality_differs",
+            "the cancelled batch for this output was public; give --public to buy only its missing "
+            "rows, which publishes them, or --confidential to buy all rows anew",
+        )
+
+
+def require_quoted_secrecy(quoted: Secrecy, wanted: Secrecy) -> None:
     """Refuse a run that lacks an option of its quote. Raises Invalid(`confidentiality_differs`)."""
-    if quoted and (lacking := _list_lacking(quoted, wanted)):
+    if quoted and (lacking := _list_lacking(quoted, wanted) if wanted else ["a confidential job"]):
         why = f"the last quote was for {' '.join(lacking)}; give `run` those terms, or quote anew"
         raise Invalid("confidentiality_differs", why)
 
 
-def describe_change(journal: PartJournal, wanted: Confidentiality | None) -> list[str]:
+def describe_change(journal: PartJournal, wanted: Secrecy) -> list[str]:
     """Say that new choices cannot change what has happened."""
     if not (journal.has_orders and wanted) or (begun := read_choices(journal)) == wanted:
         return []
@@ -128,8 +148,8 @@ def keep_key(out: str, key: JobKey) -> list[str]:
     return notes
 
 
-def _list_lacking(begun: Confidentiality, wanted: Confidentiality | None) -> list[str]:
-    lacking, wanted = [] if wanted else ["--confidential"], wanted or _USUAL
+def _list_lacking(begun: Confidentiality, wanted: Confidentiality) -> list[str]:
+    lacking = []
     if not wanted.workers:
         lacking += [f"--worker {format_address(worker)}" for worker in begun.workers]
     if wanted.may_dispute and not begun.may_dispute:

@@ -30,6 +30,7 @@ from compute.models.overtime import dropping_when
 from compute.pretrained.api import find_base, open_base
 from compute.sdk.buying.confidential.parts import Outputs
 from compute.sdk.buying.confidential.secrecy import require_job_key
+from compute.sdk.buying.confidential.terms import PROGRAM_BYTES, CheckEffort
 from compute.sdk.buying.core.course import Course
 from compute.sdk.buying.core.messages import Check, Checked
 from compute.sdk.buying.core.records import PartEntry, PartStart
@@ -108,6 +109,18 @@ class TrainingStates:
         """Count the parts of a trial. Fewer than planned, if it has stopped early."""
         is_done = self.course.current[trial] is None
         return len(self.course.passed[trial]) if is_done else self.trials[trial].work.parts
+
+    def estimate_check(self, share: float) -> CheckEffort:
+        """Estimate what it takes to repeat this share of the parts that are left."""
+        work_ms = sum(
+            (self.count_parts(number) - len(self.course.passed[number])) * trial.part_ms
+            for number, trial in enumerate(self.trials)
+        )
+        base = self.work.spec.base
+        # The rows are held in plain, encrypted and unpacked, and so are the two workers' states.
+        held = sum(map(len, self.blobs)) + 2 * max(it.checkpoint_bytes for it in self.trials)
+        memory_bytes = PROGRAM_BYTES + 3 * held + (4 * base.parameters if base else 0)
+        return CheckEffort(share * work_ms / 1000, memory_bytes)
 
     def list_states(self) -> list[list[Cid]]:
         """List the states that count, for each trial after each part."""

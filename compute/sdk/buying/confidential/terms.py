@@ -3,11 +3,17 @@
 import math
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from typing import Final, Literal
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import AUDITED_ONE_OF
 from p2p_aios.types.batches import AUDITED_ONE_ROW_OF
 from p2p_aios.units import Address, Hash
+
+OR_PUBLIC: Final = "if everybody may read the rows, give --public"
+"""The end of a refusal that a public job would not get."""
+PROGRAM_BYTES: Final = 400 << 20
+"""The memory of a buyer beside its model: for Python, the compiler of kernels, and some rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +73,21 @@ class Confidentiality:
     def count_sample(self, rows: int) -> int:
         """Count the rows that the buyer draws from a batch of this size."""
         return max(self.row_share > 0, math.ceil(round(self.row_share * rows, 6)))
+
+
+Secrecy = Confidentiality | Literal[False] | None
+"""The choices of a confidential job, or False for a public one. With None, a job that has begun in
+public goes on so, and every other one is confidential."""
+
+
+@dataclass(frozen=True, slots=True)
+class CheckEffort:
+    """An estimate of what the buyer's own machine needs to check the parts that are left."""
+
+    work_s: float
+    """The time of one core, if no worker cheats."""
+    memory_bytes: int
+    """With the program itself."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from compute.fitting.confidential import RECIPE_BYTES_MAX
 from compute.sdk.buying.confidential import secrecy
 from compute.sdk.buying.confidential.parts import EncryptedParts
 from compute.sdk.buying.confidential.states import TrainingStates, begin_course
-from compute.sdk.buying.confidential.terms import Confidentiality, PartDispute
+from compute.sdk.buying.confidential.terms import OR_PUBLIC, Confidentiality, PartDispute
 from compute.sdk.buying.core import pricing
 from compute.sdk.buying.core.book import OrderBook
 from compute.sdk.buying.core.records import OrderEnd
@@ -123,6 +123,7 @@ class ConfidentialTraining:
             upload_bytes=sum(map(len, states.blobs)) if due else 0,
             checked_share=buyer.choices.part_share,
             readers=_describe_readers(buyer, is_trusting=not client.trusted, is_private=is_private),
+            check=states.estimate_check(buyer.choices.part_share),
         )
 
     async def run(
@@ -231,7 +232,8 @@ def _load_buyer(
 
 def _chosen(terms: TrainingTerms) -> Confidentiality:
     """Without `twice`, which changes nothing here, so that no later run must repeat it."""
-    return replace(require(terms.confidential, "the training is confidential"), twice=False)
+    choices = require(terms.confidential or None, "the training is confidential")
+    return replace(choices, twice=False)
 
 
 def _list_ids(states: TrainingStates) -> tuple[Hash, ...]:
@@ -246,7 +248,8 @@ async def _require_room(parts: EncryptedParts, states: TrainingStates) -> None:
         raise Invalid(
             "job_too_large",
             f"the prepared rows and a state have up to {describe_bytes(size)}, and nodes pass on "
-            f"{describe_bytes(HELD_BYTES_MAX - RECIPE_BYTES_MAX)}; use fewer rows, or --local",
+            f"{describe_bytes(HELD_BYTES_MAX - RECIPE_BYTES_MAX)}; use fewer rows, or --local; "
+            f"{OR_PUBLIC}",
         )
     await parts.require_room(state // TRAINING_SEATS, "use fewer rows, ")
 

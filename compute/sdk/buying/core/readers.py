@@ -1,7 +1,9 @@
 """Says which workers may read the parts of a confidential job, and why the others may not."""
 
 from dataclasses import replace
+from typing import Final
 
+from compute.sdk.buying.confidential.terms import OR_PUBLIC
 from compute.sdk.buying.core.state import AVOIDING_S, Buyer
 from compute.sdk.buying.offers import advise_allowing, is_outdated, require_opt_ins, require_workers
 from p2p_aios.crypto.keys import format_address
@@ -11,6 +13,8 @@ from p2p_aios.sdk.chapters import describe_outdated
 from p2p_aios.types.brought import BROUGHT_MIB_MAX
 from p2p_aios.types.compute import WorkerCondition
 from p2p_aios.units import Address, format_amount
+
+_ONLY_PUBLIC: Final = "takes no confidential parts"
 
 
 def waive_audits(buyer: Buyer, offers: BatchOffers) -> BatchOffers:
@@ -63,6 +67,8 @@ def require_enough(
         lack, remedy = "a training needs a second worker", "train here with --local"
     else:
         lack, remedy = "--twice finds no second worker", "use --check 1 in its place"
+    if _ONLY_PUBLIC in misfits.values() and not named:
+        ending += f"; {OR_PUBLIC}"
     shown = reasons if named else reasons[:3]
     advice = "name others with --worker" if named else "see `aios worker list`"
     raise Invalid("no_worker", "; ".join([lack, *shown, f"{advice}, or {remedy}{ending}"]))
@@ -77,7 +83,7 @@ def _describe_misfit(buyer: Buyer, worker: Address, offer: BatchOffer | None, pa
     if is_outdated(offer.engines, spec.engine):
         return f"is too old: {describe_outdated('worker', [format_address(worker)])}"
     if offer.contact is None:
-        return "takes no confidential parts"
+        return _ONLY_PUBLIC
     if offer.brought_mib < spec.brought_mib:
         return f"needs --brought-mib {spec.brought_mib} or more for this model"
     if not any(listed.covers(spec.engine) for listed in offer.engines):

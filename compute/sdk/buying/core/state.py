@@ -243,7 +243,7 @@ class Buyer:
     @property
     def choices(self) -> Confidentiality:
         """What the user has chosen for a confidential job."""
-        return require(self.terms.confidential, "the job is confidential")
+        return require(self.terms.confidential or None, "the job is confidential")
 
     @property
     def copies(self) -> int:
