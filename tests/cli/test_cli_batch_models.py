@@ -13,7 +13,7 @@ from compute.batch.api import choose_model
 from compute.engines import list_engines
 from compute.exact.parameters import write_parameters
 from compute.features.encoding import encode_features
-from compute.sdk.batches import BatchTask, open_batch
+from compute.sdk.batches import BatchTask, BatchTerms, open_batch
 from compute.sdk.contributing import BatchConsent, contribute
 from compute.sdk.models import export_model
 from compute.sdk.verify import verify_job
@@ -130,8 +130,9 @@ async def test_members_run_a_batch_on_their_allowance(tmp_path):
         while not await client.workers():
             await trio.sleep(0.1)
         with open_batch(BatchTask.PREDICT, "trees.csv", "trees", out) as batch:
-            assert (await batch.quote(client, ALICE.address)).is_private
-            summary = await batch.run(client, ALICE)
+            terms = BatchTerms(confidential=False)
+            assert (await batch.quote(client, ALICE.address, terms)).is_private
+            summary = await batch.run(client, ALICE, terms)
         assert (summary.workers, summary.bad_rows, summary.audited_parts) == ((site.address,), 0, 1)
         assert not (await verify_job(client, out)).differences
         nursery.cancel_scope.cancel()

@@ -17,10 +17,11 @@ ABSENT = ("absent.csv", "--model", "./absent", "-o", "out.jsonl", "--local")
 @pytest.mark.parametrize("task", ["embed", "predict", "rerank", "chat"])
 def test_the_command_refuses_them(run, task):
     for options, why in (
-        (f"--worker {ONE}", "--worker needs --confidential"),
-        ("--check 0", "--check needs --confidential"),
-        ("--twice", "--twice needs --confidential"),
-        ("--no-dispute", "--no-dispute needs --confidential"),
+        (f"--public --worker {ONE}", "--worker does not fit --public"),
+        ("--public --check 0", "--check does not fit --public"),
+        ("--public --twice", "--twice does not fit --public"),
+        ("--public --no-dispute", "--no-dispute does not fit --public"),
+        ("--public --confidential", "--confidential does not fit --public"),
         ("--confidential --no-dispute", "needs --worker"),
         (f"--confidential --twice --worker {ONE} --worker {ONE}", "second --worker"),
         ("--confidential --worker=", "--worker takes an address"),
@@ -32,9 +33,9 @@ def test_the_command_refuses_them(run, task):
 @pytest.mark.parametrize(
     ("options", "why"),
     [
-        ({"confidential": False, "check": 0}, "need `confidential=True`"),
-        ({"confidential": False, "workers": []}, "need `confidential=True`"),
-        ({"confidential": None}, "True or False"),
+        ({"confidential": False, "check": 0}, "do not fit `confidential=False`"),
+        ({"confidential": False, "workers": []}, "do not fit `confidential=False`"),
+        ({"confidential": "no"}, "True or False"),
         ({"dispute": "no"}, "True or False"),
         ({"workers": []}, "at least one"),
         ({"workers": iter([ONE])}, "a list"),
@@ -51,10 +52,8 @@ def test_python_refuses_them(options, why):
 
 def test_both_pass_on_each_choice():
     wanted = Confidentiality(WORKERS, 0.25, twice=True, may_dispute=False)
-    assert ConfidentialFlags(True, [ONE, OTHER], "1/4", True, True).terms() == wanted
-    wishes = JobWishes(
-        confidential=True, workers=[ONE, OTHER], check=0.25, twice=True, dispute=False
-    )
+    assert ConfidentialFlags(False, False, [ONE, OTHER], "1/4", True, True).terms() == wanted
+    wishes = JobWishes(workers=[ONE, OTHER], check=0.25, twice=True, dispute=False)
     assert wishes.confidentiality() == wanted
 
 

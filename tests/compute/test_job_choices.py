@@ -17,7 +17,7 @@ TRAINING = {"task": "train", "model": "", "rows": [{"a": 1}], "options": {"label
 
 
 @pytest.mark.parametrize("default", [False, True])
-async def test_the_default_concerns_batches_that_do_not_choose(tmp_path, default):
+async def test_the_default_concerns_all_jobs_that_do_not_choose(tmp_path, default):
     async with calling(tmp_path, is_confidential=default) as (client, _):
         for given, expected in ((None, default), (True, True), (False, False), ({}, True)):
             job = await read_node_job(client, await run(client, rows=["a"], confidential=given))
@@ -30,8 +30,7 @@ async def test_the_default_concerns_batches_that_do_not_choose(tmp_path, default
         with pytest.raises(Invalid, match=r"params_invalid.*two workers"):
             await run(client, **TRAINING, confidential={"workers": NAMES[:1]})
         job = await read_node_job(client, await run(client, **TRAINING))
-        assert not job.confidential
-        assert job.notes[0].startswith("this training is public") == default
+        assert job.confidential == default != ("not secret" in job.notes[0])
 
 
 def test_an_object_has_the_choices_of_the_command():

@@ -1,4 +1,4 @@
-"""Tiny models and files for jobs, and the commands that use them."""
+"""Tiny models and files for jobs, and the commands that use them in public."""
 
 import json
 from contextlib import chdir
@@ -12,13 +12,40 @@ from tests.compute.export.training import TEST
 from tests.compute.pretrained.headed import write_classifier, write_reranker
 from tests.compute.pretrained.tiny import BERT, QWEN3, write_pretrained
 
-EMBED = ("job", "run", "embed", "texts.csv", "--text", "text", "--model", "encoder", "--keep", "id")
-PREDICT = ("job", "run", "predict", "new.csv", "--model", "model")
-CHAT = ("job", "run", "chat", "prompts.jsonl", "--model", "decoder")
-ACT = ("job", "run", "chat", "acting.jsonl", "--model", "qwen")
-CLASSIFY = ("job", "run", "predict", "texts.csv", "--model", "classifier")
-RERANK = ("job", "run", "rerank", "pairs.csv", "--model", "reranker", "--text", "passage")
-TRAIN = ("job", "run", "train", "houses.csv", "--label", "price")
+EMBED = (
+    "job",
+    "run",
+    "embed",
+    "texts.csv",
+    "--text",
+    "text",
+    "--model",
+    "encoder",
+    "--keep",
+    "id",
+    "--public",
+)
+PREDICT = ("job", "run", "predict", "new.csv", "--model", "model", "--public")
+CHAT = ("job", "run", "chat", "prompts.jsonl", "--model", "decoder", "--public")
+ACT = ("job", "run", "chat", "acting.jsonl", "--model", "qwen", "--public")
+CLASSIFY = ("job", "run", "predict", "texts.csv", "--model", "classifier", "--public")
+RERANK = (
+    "job",
+    "run",
+    "rerank",
+    "pairs.csv",
+    "--model",
+    "reranker",
+    "--text",
+    "passage",
+    "--public",
+)
+TRAIN = ("job", "run", "train", "houses.csv", "--label", "price", "--public")
+
+
+def by_default(command):
+    """Leave the choice of readers out of a command, which makes its job confidential."""
+    return tuple(word for word in command if word != "--public")
 
 
 def write_inputs(root):

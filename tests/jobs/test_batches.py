@@ -87,7 +87,7 @@ def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
         assert words in told
     assert "gains nothing" not in told
     assert "would do" in refusal(aios, *PREDICT, "-o", "b.csv", "--price", "0.01")
-    told = refusal(aios, *EMBED[:4], "--model", "other", "-o", "b.csv")
+    told = refusal(aios, *EMBED[:4], "--model", "other", "-o", "b.csv", "--public")
     assert "its weights are sent" in told
     assert "batch_unconfirmed" in told
     for words, *line in (
@@ -210,7 +210,18 @@ def test_an_interrupted_batch_is_cancelled_and_can_still_go_on(net, aios):
 def test_a_batch_keeps_the_rules_by_which_it_has_read_its_requests(aios, reader, counts):
     Path("lists.jsonl").write_bytes(request("a", input=" a\n") + request("b", input=["b", "c"]))
     out = f"lists-{reader}.csv"
-    line = ("job", "run", "embed", "lists.jsonl", "--model", "encoder", "-o", out, "--yes")
+    line = (
+        "job",
+        "run",
+        "embed",
+        "lists.jsonl",
+        "--model",
+        "encoder",
+        "-o",
+        out,
+        "--yes",
+        "--public",
+    )
     task = replace(choose_model("embed", "encoder"), request_reader=RequestReader(reader))
     with pytest.MonkeyPatch.context() as patch, interrupted(lambda part: part.signed):
         patch.setattr("compute.sdk.batches.choose_model", lambda *_: task)
@@ -245,7 +256,7 @@ def test_batches_of_one_key_run_at_once_and_each_order_is_approved(net):
             await batches[0].run(client, key, approve=refuse)
         async with trio.open_nursery() as nursery:
             for batch in batches:
-                terms = BatchTerms(part_rows=60)
+                terms = BatchTerms(part_rows=60, confidential=False)
                 nursery.start_soon(partial(batch.run, client, key, terms, approve=approve))
 
     with ExitStack() as stack:

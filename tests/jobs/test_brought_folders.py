@@ -9,7 +9,7 @@ from compute.batch.api import read_record
 from compute.contributor.pool.process import BatchConsent
 from p2p_aios.types.pretrained import AllowedBases
 from tests.jobs.buying import account, check_run, refusal
-from tests.jobs.inputs import ACT, CHAT, CLASSIFY, EMBED, RERANK, write_inputs
+from tests.jobs.inputs import ACT, CHAT, CLASSIFY, EMBED, RERANK, by_default, write_inputs
 from tests.jobs.network import job_network
 
 pytestmark = pytest.mark.slow
@@ -50,7 +50,7 @@ def test_a_folder_travels_unless_the_network_accepts_it(net, aios, command, engi
 @pytest.mark.usefixtures("worker")
 def test_a_confidential_folder_reaches_no_disk_and_is_verified_after_a_move(net, aios):
     before = account(net)
-    summary = aios(*CLASSIFY, "-o", "secret.csv", "--confidential", "--yes")
+    summary = aios(*by_default(CLASSIFY), "-o", "secret.csv", "--yes")
     check_run(net, aios, CLASSIFY, summary, before)
     secret = load_file("classifier/model.safetensors")["classifier.weight"].tobytes()
     files = [path for path in net.layout.root.rglob("*") if path.is_file()]

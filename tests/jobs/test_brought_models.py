@@ -56,7 +56,7 @@ lookup (int64[N] place, int64[N] times) => (float[N] value) {
     copies = Expand(weight, times)
     value = ReduceMax(copies)
 }"""
-SECRECY = pytest.mark.parametrize("flags", [(), ("--confidential",)])
+SECRECY = pytest.mark.parametrize("flags", [("--public",), ()])
 
 
 def write_model(path, weights):
@@ -104,7 +104,7 @@ def test_a_model_that_no_worker_accepts_costs_nothing(net, aios, mib, has_sandbo
     ):
         (offer,) = offers_of(net).workers
         assert any(engine.is_brought for engine in offer.engines) == (mib == 1)
-        for flags in (), ("--confidential",):
+        for flags in ("--public",), ():
             error = refusal(aios, *COMMAND, "-o", "none.csv", "--yes", *flags)
             assert all(part in error for part in ("model_not_accepted", words, "--brought-mib 2"))
     assert account(net).balance == before.balance
@@ -140,11 +140,13 @@ def test_workers_of_version_1_get_only_the_models_that_need_no_more(net, aios):
         patch("compute.engines.list_engines", lambda: engines),
         net.working(batches=accepting(1)),
     ):
-        Purchase(net, "codes.csv", ("predict", "odd.csv", "codes.onnx")).finish(BatchTerms())
+        Purchase(net, "codes.csv", ("predict", "odd.csv", "codes.onnx")).finish(
+            BatchTerms(confidential=False)
+        )
         values = Path("codes.csv").read_text().splitlines()[1].split(",")[:2]
         assert [*map(float, values)] == [0, 0]
         before, command = account(net), ("job", "run", "predict", "odd.csv", "--model")
-        error = refusal(aios, *command, "flags.onnx", "-o", "refused.csv", "--yes")
+        error = refusal(aios, *command, "flags.onnx", "-o", "refused.csv", "--yes", "--public")
         assert "do not list the engine predict/onnx 4.2" in error
         assert "must install AIOS" in error
         assert account(net).balance == before.balance
@@ -158,10 +160,10 @@ def test_a_batch_that_has_begun_in_version_1_is_not_bought_again(net):
     task = choose_model("predict", "begun.onnx")
     first = replace(task, model=task.model.with_fields(version=1))
     with net.working(batches=accepting(1)):
-        purchase.run(BatchTerms(), chosen=first)
+        purchase.run(BatchTerms(confidential=False), chosen=first)
         spent, output = purchase.spent, Path(purchase.out).read_bytes()
         Path(purchase.out).unlink()
-        purchase.run(BatchTerms())
+        purchase.run(BatchTerms(confidential=False))
     assert (purchase.spent, Path(purchase.out).read_bytes()) == (spent, output)
     assert purchase.has_told("keeps the engine predict/onnx 4.1")
 
@@ -175,9 +177,11 @@ def test_a_batch_of_an_uncorrected_model_is_not_bought_again_but_warns(net, name
     purchase = Purchase(net, f"former-{name}.csv", ("predict", "gaps.csv", f"{name}.onnx"))
     task = choose_model("predict", f"{name}.onnx")
     with net.working(batches=accepting(1)):
-        purchase.run(BatchTerms(), chosen=replace(task, model=task.model.find_former()))
+        purchase.run(
+            BatchTerms(confidential=False), chosen=replace(task, model=task.model.find_former())
+        )
         spent, output, purchase.notes = purchase.spent, Path(purchase.out).read_bytes(), []
-        purchase.run(BatchTerms())
+        purchase.run(BatchTerms(confidential=False))
     assert (purchase.spent, Path(purchase.out).read_bytes()) == (spent, output)
     assert purchase.has_told("began with AIOS 0.14")
 
@@ -223,7 +227,7 @@ class TestWithAnHonestWorker:
 
         write_model("unseen.onnx", -WEIGHTS)
         purchase = Purchase(net, "public.csv", (*JOB[:2], "unseen.onnx"))
-        terms, phases = BatchTerms(part_rows=2), set()
+        terms, phases = BatchTerms(part_rows=2, confidential=False), set()
         assert "publishes your model" in " ".join(purchase.quote(terms).readers)
         pool = worker.agent.pool
         with (

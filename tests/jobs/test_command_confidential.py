@@ -16,10 +16,16 @@ from p2p_aios.sdk.sender import Sender
 from p2p_aios.system.phases import PhaseProgress
 from p2p_aios.types.confidential import PayParts
 from tests.jobs.buying import account, check_run, refusal
+from tests.jobs.inputs import by_default
 from tests.jobs.test_job_commands import histories as histories
-from tests.jobs.test_job_commands import lines_with, predicting
+from tests.jobs.test_job_commands import lines_with
+from tests.jobs.test_job_commands import predicting as predicting_in_public
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker", "table_model")]
+
+
+def predicting(name, rows):
+    return by_default(predicting_in_public(name, rows))
 
 
 def stopped_before_paying():
@@ -43,8 +49,8 @@ def told(aios, *words):
 
 def test_a_quote_says_who_reads(aios, worker):
     line = (*predicting("quoted", 20), "--quote")
-    assert re.search("Everybody can read.*\nWith --confidential", aios.run(*line)[1])
-    text = told(aios, *line, "--confidential")
+    assert "Everybody can read" in aios.run(*line, "--public")[1]
+    text = told(aios, *line)
     assert "anybody can become a worker" in text.lower()
     assert not re.search("Batch:|3 times", text)
     assert text.count("stay here") == 1
@@ -90,8 +96,8 @@ def test_a_summary_names_a_dispute(net, aios):
 def test_an_interrupted_batch_stays_confidential_and_can_be_cancelled(aios):
     line = (*predicting("stopped", 30), "--yes")
     with stopped_before_paying():
-        assert "Go on soon, with --confidential" in refusal(aios, *line, "--confidential")
-    assert "confidentiality_differs" in refusal(aios, *line)
+        assert "Go on soon, with the same" in refusal(aios, *line)
+    assert "confidentiality_differs" in refusal(aios, *line, "--public")
     id = aios(*line, "--confidential", "--quote")["batch"]
     assert "cannot check confidential parts" in told(aios, "job", "cancel", id)
     moved = Path("stopped.csv").rename("moved.csv")
@@ -103,15 +109,15 @@ def test_an_interrupted_batch_stays_confidential_and_can_be_cancelled(aios):
 
 
 def test_python_goes_on_and_keeps_its_key_among_the_working_files(net, aios, worker, capsys):
-    rows, public = [f"secret {number}" for number in range(4)], {"model": "encoder", "part_rows": 2}
-    options = public | {"confidential": True}
-    assert "`confidential=True`" in jobs.embed(rows, **public, quote=True).readers[-1]
+    rows = [f"secret {number}" for number in range(4)]
+    options = {"model": "encoder", "part_rows": 2}
+    public = options | {"confidential": False}
     with pytest.raises(Invalid, match=r"batch_unconfirmed.*nybody can become a worker"):
         jobs.embed(rows, **options)
     options |= {"workers": worker.name, "max_cost": 50}
     with stopped_before_paying(), pytest.raises(KeyboardInterrupt):
         jobs.embed(rows, **options)
-    with pytest.raises(AiosError, match=r"confidentiality_differs.*`confidential=True`"):
+    with pytest.raises(AiosError, match=r"confidentiality_differs.*`confidential=False`"):
         jobs.embed(rows, **public, max_cost=50)
     result, paid = jobs.embed(rows, **options), account(net)
     assert result == jobs.embed(rows, **options) == jobs.embed(rows, **options, local=True)

@@ -163,20 +163,22 @@ def test_a_forgotten_option_never_adds_readers(net, worker, second):
         purchase.run(terms)
     for _ in ("begun", "finished"):
         for lacking, other in (
-            ("--confidential", BatchTerms()),
+            (f"--worker {worker.name}", BatchTerms()),
             (f"--worker {worker.name}", terms_for(twice=True, check=0.5)),
             ("--no-dispute;", terms_for(worker, second, twice=True, check=0.5)),
             ("--twice --check 0.5;", terms_for(worker, may_dispute=False)),
         ):
             with pytest.raises(Invalid, match=f"confidentiality_differs.* with {lacking}"):
                 purchase.run(other, overwrite=True)
+        with pytest.raises(Invalid, match=r"confidentiality_differs.*leave out --public"):
+            purchase.run(BatchTerms(confidential=False), overwrite=True)
         purchase.finish(terms)
 
 
 def test_a_public_batch_never_passes_for_a_confidential_one(net, worker):
     purchase = Purchase(net, "public.csv")
     with killed(SubmitJob, is_sent=True):
-        purchase.run(BatchTerms())
+        purchase.run(BatchTerms(confidential=False))
     with pytest.raises(Invalid, match=r"confidentiality_differs.*is public"):
         purchase.run(terms_for(worker))
     assert purchase.finish(BatchTerms()).key_file is None

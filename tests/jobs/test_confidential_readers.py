@@ -45,8 +45,12 @@ def test_a_run_keeps_to_the_secrecy_of_its_quote(net, worker):
             with pytest.raises(Invalid, match=f"confidentiality_differs.*{worker.name}"):
                 await batch.run(client, alice(net), *terms)
         await batch.quote(client, alice(net).address)
-        return await batch.run(client, alice(net))
+        with pytest.raises(Invalid, match=r"confidentiality_differs.*a confidential job"):
+            await batch.run(client, alice(net), public)
+        await batch.quote(client, alice(net).address, public)
+        return await batch.run(client, alice(net), public)
 
+    public = BatchTerms(confidential=False)
     assert Purchase(net, "forgotten.csv").call(forget_terms).key_file is None
 
 

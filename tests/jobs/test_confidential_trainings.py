@@ -44,7 +44,7 @@ from testnet.ensemble.roster import AIOS
 from testnet.lab.attack.false_label import changing_a_label
 from tests.jobs.buying import WAIT_S_MAX, account, alice, ask, refusal, wait_until
 from tests.jobs.confidential import killed
-from tests.jobs.inputs import TRAIN
+from tests.jobs.inputs import TRAIN, by_default
 from tests.jobs.test_job_commands import histories as histories
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios", "worker", "partner")]
@@ -396,7 +396,7 @@ def test_an_open_training_is_listed_and_needs_only_its_own_options(net, aios, wo
         purchase.run(terms_for(worker, partner))
     _, *lines = aios.run("job", "list", "--trainings")[1].splitlines()
     assert {tuple(line.split()[1:3]) for line in lines} == {("training", "open")}
-    with pytest.raises(Invalid, match=r"with --confidential( --worker \w+){2}; add"):
+    with pytest.raises(Invalid, match=r"with( --worker \w+){2}; add"):
         purchase.run(TrainingTerms())
     purchase.finish(terms_for(worker, partner, twice=True))
 
@@ -415,17 +415,22 @@ def test_it_never_becomes_public_and_no_public_one_passes_for_it(net, worker, pa
     with pytest.raises(Invalid, match="training_differs"):
         Purchase(net, "same", replace(MLP, seed=2)).run(terms)
     for _ in ("begun", "finished"):
-        for other in TrainingTerms(), terms_for(), terms_for(worker, partner):
+        for other in (
+            TrainingTerms(confidential=False),
+            TrainingTerms(),
+            terms_for(),
+            terms_for(worker, partner),
+        ):
             with pytest.raises(Invalid, match="confidentiality_differs"):
                 purchase.run(other)
         purchase.finish(terms)
 
     public = Purchase(net, "public", replace(MLP, seed=3))
     with killed(object, is_sent=True):
-        public.run(TrainingTerms())
+        public.run(TrainingTerms(confidential=False))
     with pytest.raises(Invalid, match=r"training_differs.*is public"):
         public.run(terms)
-    public.run(TrainingTerms())
+    assert not public.run(TrainingTerms()).is_confidential
 
 
 def test_rows_that_no_node_can_hold_are_refused_before_any_payment(net, monkeypatch):
@@ -437,7 +442,7 @@ def test_rows_that_no_node_can_hold_are_refused_before_any_payment(net, monkeypa
 
 
 def test_the_command_says_who_reads_and_what_it_has_checked(aios):
-    line = (*TRAIN, "--confidential", "--check", "1", "-o", "told")
+    line = (*by_default(TRAIN), "--check", "1", "-o", "told")
     told = refusal(aios, *line)
     for words in ("Anybody can become a worker", "validators all rows", "100 % of the others"):
         assert words in told
@@ -453,7 +458,7 @@ def test_the_command_says_who_reads_and_what_it_has_checked(aios):
 
 
 def test_python_pays_once(net):
-    options = {"label": "price", "confidential": True, "max_cost": 5, "key": alice(net)}
+    options = {"label": "price", "max_cost": 5, "key": alice(net)}
     first, spent = jobs.train("houses.csv", **options), account(net).balance
     assert jobs.train("houses.csv", **options).scores == first.scores
     assert account(net).balance == spent
@@ -462,7 +467,7 @@ def test_python_pays_once(net):
 
 def test_a_node_trains_in_confidence_and_predicts_with_the_model(node):
     before, file = node.wallet(), node.upload(b"price,area\n" + b"1,2\n3,4\n5,7\n9,8\n" * 40)
-    order = {"task": "train", "file": file, "options": {"label": "price"}, "confidential": True}
+    order = {"task": "train", "file": file, "options": {"label": "price"}}
     job = node.end(node.call("job.run", **order)["id"])
     assert (job["error"], job["confidential"], job["quote"]["confidential"]) == (None, True, True)
     assert before.balance - node.wallet().balance == int(job["cost"])

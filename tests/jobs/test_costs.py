@@ -32,6 +32,10 @@ def net(tmp_path_factory):
         yield network
 
 
+def public_terms(**terms):
+    return BatchTerms(confidential=False, **terms)
+
+
 def opened(out):
     return open_batch("predict", "new.csv", "model", out, overwrite=True)
 
@@ -84,18 +88,18 @@ def save_finished(net, out):
 
 
 def test_four_workers_cost_as_much_as_one_and_the_quote_is_enough(net):
-    alone = quote(net, "a.jsonl", BatchTerms(max_cost=0))
+    alone = quote(net, "a.jsonl", public_terms(max_cost=0))
     before, price = account(net), alone.payment + alone.fees
     with net.working(), net.working(), net.working():
-        assert quote(net, "a.jsonl", BatchTerms()) == replace(alone, workers=4)
+        assert quote(net, "a.jsonl", public_terms()) == replace(alone, workers=4)
         amounts = f"max_cost_exceeded.*{format_amount(price)}.*{format_amount(price - 1)}"
         with pytest.raises(Invalid, match=amounts):
-            buy(net, "a.jsonl", BatchTerms(max_cost=price - 1))
+            buy(net, "a.jsonl", public_terms(max_cost=price - 1))
         assert account(net).next_nonce == before.next_nonce
-        summary = buy(net, "a.jsonl", BatchTerms(max_cost=price))
+        summary = buy(net, "a.jsonl", public_terms(max_cost=price))
     assert (summary.parts, summary.paid) == (1, alone.payment)
     assert before.balance - account(net).balance <= price
-    assert buy(net, "a.jsonl", BatchTerms(max_cost=0)) == summary
+    assert buy(net, "a.jsonl", public_terms(max_cost=0)) == summary
 
 
 def test_a_repeat_stops_at_the_bound_and_a_higher_one_goes_on(net, monkeypatch):
@@ -104,8 +108,8 @@ def test_a_repeat_stops_at_the_bound_and_a_higher_one_goes_on(net, monkeypatch):
         return await find(blobs, cid, *more) if asked[1:] else None
 
     asked, find, before = [], Blobs.find, account(net)
-    quoted = quote(net, "b.jsonl", BatchTerms(part_rows=30))
-    terms = BatchTerms(part_rows=30, max_cost=quoted.payment + quoted.fees)
+    quoted = quote(net, "b.jsonl", public_terms(part_rows=30))
+    terms = public_terms(part_rows=30, max_cost=quoted.payment + quoted.fees)
     patch_buyer(monkeypatch, Blobs, "find", lose_first)
     monkeypatch.setattr("compute.sdk.buying.core.fetching.UNSERVED_S", 0)
     for what in ("the next part", "the batch"):
@@ -120,7 +124,7 @@ def test_a_repeat_stops_at_the_bound_and_a_higher_one_goes_on(net, monkeypatch):
 
 @pytest.mark.parametrize("parts", [3, 4])
 def test_a_cancelled_batch_costs_no_more_and_keeps_its_paid_rows(net, worker, parts):
-    out, terms, before = f"c{parts}.jsonl", BatchTerms(part_rows=120 // parts), account(net)
+    out, terms, before = f"c{parts}.jsonl", public_terms(part_rows=120 // parts), account(net)
     quoted = quote(net, out, terms)
     with worker.paused():
         leave_parts(net, worker, out, terms, 3)
@@ -144,7 +148,7 @@ def test_a_cancelled_batch_costs_no_more_and_keeps_its_paid_rows(net, worker, pa
 
 def test_a_single_job_is_cancelled_without_a_fee(net, worker):
     with worker.paused():
-        leave_parts(net, worker, "d.jsonl", BatchTerms(), 1)
+        leave_parts(net, worker, "d.jsonl", public_terms(), 1)
         before, (held,) = account(net), worker.record.parts
         assert cancel(net, cancel_job, held, 0).fees == 0
     assert cancel(net, cancel_job, held).paid
@@ -156,7 +160,10 @@ def test_a_single_job_is_cancelled_without_a_fee(net, worker):
 def test_a_training_keeps_its_bound_and_is_cancelled_at_no_cost(net, worker):
     def train(method, key, max_cost, **more):
         with open_training("houses.csv", "trained", FitOptions(label="price")) as training:
-            call, terms = getattr(training, method), TrainingTerms(max_cost=max_cost)
+            call, terms = (
+                getattr(training, method),
+                TrainingTerms(max_cost=max_cost, confidential=False),
+            )
             return ask(net, lambda client: call(client, key, terms, **more))
 
     def stop(_event):

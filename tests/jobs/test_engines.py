@@ -28,7 +28,7 @@ def net(tmp_path_factory):
 
 
 def command(task, model):
-    return "job", "run", task, "texts.csv", "--text", "text", "--model", model
+    return "job", "run", task, "texts.csv", "--text", "text", "--model", model, "--public"
 
 
 def last_row(out):

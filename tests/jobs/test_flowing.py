@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from compute.batch.api import read_record
-from compute.sdk.batches import open_batch
+from compute.sdk.batches import BatchTerms, open_batch
 from compute.sdk.buying.journal import PartJournal
 from compute.sdk.buying.output import BatchOutput
 from p2p_aios.ledger.compute.parts import part_of
@@ -51,8 +51,9 @@ def test_a_waiting_writer_takes_no_thread_from_other_batches(net):
         taken.append(trio.to_thread.current_default_thread_limiter().borrowed_tokens)
 
     taken = []
+    terms = BatchTerms(confidential=False)
     with open_batch("predict", "new.csv", "model", "threads.csv") as batch:
-        ask(net, lambda client: batch.run(client, alice(net), on_rows=look))
+        ask(net, lambda client: batch.run(client, alice(net), terms, look))
     assert {*taken} == {0}
 
 

@@ -54,7 +54,10 @@ async def buy(full_at=None):
 
     orders = []
     BALLAST.unlink(missing_ok=True)
-    key, terms = load_keystore(Path(os.environ["AIOS_KEY"]), None), BatchTerms(part_rows=20)
+    key, terms = (
+        load_keystore(Path(os.environ["AIOS_KEY"]), None),
+        BatchTerms(part_rows=20, confidential=False),
+    )
     with open_batch("predict", "new.csv", "model", "small/out.csv") as batch:
         async with Client(os.environ["AIOS_RPC"]) as client:
             if full_at == "spool":

@@ -89,7 +89,7 @@ def net(tmp_path_factory):
 
 @pytest.mark.parametrize(("rows", "model"), [("prompts.jsonl", FILE), ("acting.jsonl", NAME)])
 def test_a_batch_is_audited_and_verified(net, aios, monkeypatch, tmp_path, rows, model):
-    command, before = ("job", "run", "chat", rows, "--model", model), account(net)
+    command, before = ("job", "run", "chat", rows, "--model", model, "--public"), account(net)
     out = str(Path(f"out-{rows}").absolute())
     check_run(net, aios, command, aios(*command, "-o", out, "--yes"), before)
     spec = read_record(out).spec
@@ -120,7 +120,7 @@ def test_an_audit_catches_a_liar(net, aios, worker):
     with ThreadPoolExecutor() as pool, net.working() as liar, liar.lying():
         worker.stop()
         try:
-            buying = pool.submit(aios, *CHAT, "-o", "audited.jsonl", "--yes")
+            buying = pool.submit(aios, *CHAT, "--public", "-o", "audited.jsonl", "--yes")
             wait_until(lambda: not liar.has_bond)
         finally:
             worker.start()
@@ -140,7 +140,10 @@ def test_a_dispute_catches_the_liar_of_a_confidential_batch(net, aios, worker, c
 def test_thoughts_and_samplers_are_audited_and_travel_in_secret(net, aios):
     asked = {"reasoning_effort": "low", "max_tokens": 12, "temperature": 1, "top_k": 1}
     write_chats(Path("think.jsonl"), chat_line("a", **asked), chat_line("b", **asked))
-    command, before = ("job", "run", "chat", "think.jsonl", "--model", "thinker"), account(net)
+    command, before = (
+        ("job", "run", "chat", "think.jsonl", "--model", "thinker", "--public"),
+        account(net),
+    )
     check_run(net, aios, command, aios(*command, "-o", "open.jsonl", "--yes"), before)
     assert aios("verify", "job", "open.jsonl", "--all")["unaudited_parts"] == 0
     Purchase(net, "closed.jsonl", ("chat", "think.jsonl", "thinker")).finish(terms_for())
@@ -154,17 +157,19 @@ def test_thoughts_and_samplers_are_audited_and_travel_in_secret(net, aios):
 def test_a_later_architecture_is_audited_and_travels_in_secret(net, aios, model, engine):
     command, before = (*CHAT[:-1], model), account(net)
     public, secret = f"open-{engine[0]}.jsonl", f"closed-{engine[0]}.jsonl"
-    check_run(net, aios, command, aios(*command, "-o", public, "--yes"), before)
+    check_run(net, aios, command, aios(*command, "-o", public, "--yes", "--public"), before)
     used = read_record(public).spec.engine
     assert (used.format, used.format_version) == engine
     assert aios("verify", "job", public, "--all")["unaudited_parts"] == 0
-    aios(*command, "-o", secret, "--confidential", "--yes")
+    aios(*command, "-o", secret, "--yes")
     assert Path(secret).read_text() == Path(public).read_text()
 
 
 def test_a_file_that_nobody_has_allowed_costs_nothing(net, aios):
     before, file = account(net), write_gguf(Path("other.gguf"), LLAMA | {"num_hidden_layers": 1})
-    assert "no_worker" in refusal(aios, *CHAT[:-1], str(file), "-o", "no.jsonl", "--yes")
+    assert "no_worker" in refusal(
+        aios, *CHAT[:-1], str(file), "-o", "no.jsonl", "--yes", "--public"
+    )
     assert account(net).balance == before.balance
 
 

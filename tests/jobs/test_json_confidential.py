@@ -28,8 +28,7 @@ def test_without_its_workers_it_fails_and_says_what_to_do(node):
     before = node.wallet().next_nonce
     job = node.end(node.start(rows=["a"]))
     assert (job["error"]["code"], job["confidential"]) == ("no_worker", True)
-    assert "or calculate with `aios job run --local`; if" in job["error"]["message"]
-    assert '"confidential": false' in job["error"]["message"]
+    assert "or calculate with `aios job run --local`" in job["error"]["message"]
     assert node.wallet().next_nonce == before
 
 

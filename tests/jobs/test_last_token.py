@@ -80,9 +80,11 @@ def test_only_upgraded_workers_get_it_and_give_the_same(net, aios):
         patch("compute.engines.list_engines", lambda: engines),
         net.working(batches=BatchConsent(consent)),
     ):
-        assert "embed/folder 5." in refusal(aios, *job, "--model=bare", "-o", "old.csv", "--yes")
+        assert "embed/folder 5." in refusal(
+            aios, *job, "--model=bare", "-o", "old.csv", "--yes", "--public"
+        )
     with net.working(batches=BatchConsent(consent)):
-        for name, flags in ("bare", ()), ("whole", ("--confidential",)):
+        for name, flags in ("bare", ("--public",)), ("whole", ()):
             succeed(aios.run, *job, "--model", name, "-o", f"{name}.csv", "--yes", *flags)
             succeed(aios.run, *job, "--model", name, "-o", "here.csv", "--local", "--overwrite")
             assert Path(f"{name}.csv").read_text() == Path("here.csv").read_text()

@@ -40,7 +40,7 @@ from tests.jobs.orders import order_part
 from tests.ledger.compute.test_batch_parts import part_order
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker", "table_model", "aios")]
-TERMS = BatchTerms(part_rows=15)
+TERMS = BatchTerms(part_rows=15, confidential=False)
 THREE_BLOBS = 3 * UPLOAD_BYTES_MIN
 _FILES = count()
 

@@ -57,11 +57,13 @@ def test_the_manual_has_the_estimates_and_their_limits():
 def test_the_buyer_learns_how_a_large_model_is_allowed(aios, monkeypatch):
     monkeypatch.setattr("compute.sdk.buying.offers.OWNER_PARAMETERS", 0)
     write_chats(1)
-    errors = refusal(aios, *CHAT[:-1], str(write_gguf(Path("other.gguf"))), "-o", "no.jsonl")
+    errors = refusal(
+        aios, *CHAT[:-1], str(write_gguf(Path("other.gguf"))), "-o", "no.jsonl", "--public"
+    )
     assert "`aios testnet up` need `--allow-batch MODEL`" in " ".join(errors.split())
 
 
-@pytest.mark.parametrize("secrecy", [(), ("--confidential",)])
+@pytest.mark.parametrize("secrecy", [("--public",), ()])
 @pytest.mark.usefixtures("worker")
 def test_a_chat_that_cannot_be_in_time_costs_nothing(net, aios, secrecy):
     write_chats(1, 400_000)
@@ -72,7 +74,7 @@ def test_a_chat_that_cannot_be_in_time_costs_nothing(net, aios, secrecy):
     assert account(net).balance == before.balance
 
 
-@pytest.mark.parametrize("secrecy", [(), ("--confidential",)])
+@pytest.mark.parametrize("secrecy", [("--public",), ()])
 @pytest.mark.usefixtures("worker")
 def test_all_parts_get_the_window_of_the_longest_chat(net, aios, monkeypatch, secrecy):
     def note(*arguments):

@@ -47,7 +47,7 @@ def succeed(run, *words):
 
 @pytest.mark.parametrize(
     ("task", "source", "model", "flags"),
-    [("embed", "texts.csv", NAME, ()), ("rerank", "pairs.csv", "scores", ("--confidential",))],
+    [("embed", "texts.csv", NAME, ("--public",)), ("rerank", "pairs.csv", "scores", ())],
 )
 def test_workers_give_what_a_local_run_gives(run, hub, task, source, model, flags):
     hub.folder, command = Path("vectors"), ("job", "run", task, source, "--model", model, "-o")

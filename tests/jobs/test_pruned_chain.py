@@ -8,7 +8,7 @@ import pytest
 from p2p_aios.node.serving.job_child import sweep_jobs
 from p2p_aios.types.node_jobs import ENDED, INPUT, JOB_FILES, OUTPUT
 from tests.jobs.buying import wait_until
-from tests.jobs.inputs import PREDICT, TRAIN
+from tests.jobs.inputs import PREDICT, TRAIN, by_default
 from tests.node.pruning import prune_all
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("table_model")]
@@ -18,7 +18,7 @@ LINEAR = (*TRAIN, "--model", "linear")
 def test_outputs_and_models_are_verified_and_a_late_worker_works(net, aios, node):
     with net.working(), net.working():
         aios(*PREDICT, "-o", "public.csv", "--yes")
-        aios(*PREDICT, "-o", "confidential.csv", "--confidential", "--yes")
+        aios(*by_default(PREDICT), "-o", "confidential.csv", "--yes")
         aios(*LINEAR, "-o", "trained", "--yes")
         id = node.start(rows=["a", "b"])
         assert node.end(id)["state"] == "done"

@@ -3,6 +3,7 @@
 import re
 import subprocess
 from decimal import Decimal
+from functools import partial
 
 import nbformat
 import pandas as pd
@@ -18,7 +19,7 @@ from tests.jobs.buying import account, interrupted
 from tests.jobs.python_page import list_examples
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker", "aios")]
-BUY = {"model": "encoder", "part_rows": 2, "max_cost": 50}
+BUY = {"model": "encoder", "part_rows": 2, "max_cost": 50, "confidential": False}
 CRASH = f"""
 import os
 from compute.sdk.buying.journal import PartJournal
@@ -58,16 +59,17 @@ def check_values(result, frame):
 
 def test_nothing_is_sent_without_a_sufficient_bound_and_nothing_is_paid_twice(net, aios, capsys):
     frame, before = texts("bound"), account(net)
-    price = jobs.embed(frame, model="encoder", quote=True)
+    embed = partial(jobs.embed, frame, model="encoder", confidential=False)
+    price = embed(quote=True)
     with pytest.raises(Invalid, match=rf"batch_unconfirmed.*{price.cost} AIOS. Everybody can read"):
-        jobs.embed(frame, model="encoder")
+        embed()
     for bound in 0, price.cost / 2:
         with pytest.raises(Invalid, match=r"max_cost_exceeded.*`max_cost`"):
-            jobs.embed(frame, model="encoder", max_cost=bound)
+            embed(max_cost=bound)
     with pytest.raises(Invalid, match="unknown_job"):
         jobs.embed(frame, model="encoder", cancel=True)
     assert account(net).nonce == before.nonce
-    result = jobs.embed(frame, model="encoder", max_cost=price.cost)
+    result = embed(max_cost=price.cost)
     told, paid = capsys.readouterr().err, Decimal(before.balance - account(net).balance) / AIOS
     assert "Everybody can read" in told
     assert f"The job is done for {paid} AIOS" in told
@@ -107,7 +109,8 @@ def test_a_failure_and_a_cancellation_give_the_finished_rows(net, monkeypatch, c
 
 def test_another_threshold_costs_nothing(net):
     frame = pd.read_csv("texts.csv")
-    first, before = jobs.predict(frame, model="classifier", max_cost=50), account(net)
+    first = jobs.predict(frame, model="classifier", max_cost=50, confidential=False)
+    before = account(net)
     rule = {"positive": first.columns[1].removeprefix("probability_"), "threshold": 0.001}
     second = jobs.predict(frame, model="classifier", **rule)
     assert second.equals(jobs.predict(frame, model="classifier", local=True, **rule))
@@ -115,7 +118,8 @@ def test_another_threshold_costs_nothing(net):
 
 
 def test_a_training_is_cancelled_goes_on_and_is_paid_once(net):
-    houses, same = pd.read_csv("houses.csv")[:150], {"label": "price", "model": "linear"}
+    houses = pd.read_csv("houses.csv")[:150]
+    same = {"label": "price", "model": "linear", "confidential": False}
     with net.working():
         price = jobs.train(houses, quote=True, **same)
         with pytest.raises(Invalid, match=f"batch_unconfirmed.*{price.cost}"):
@@ -132,7 +136,9 @@ def test_a_training_is_cancelled_goes_on_and_is_paid_once(net):
 def test_the_quote_of_a_training_tells_the_wait_for_the_quota(net, monkeypatch):
     monkeypatch.setattr("compute.sdk.buying.limits.refill_s", lambda *_: 7200)
     with net.working():
-        price = jobs.train(pd.read_csv("houses.csv")[:140], label="price", quote=True)
+        price = jobs.train(
+            pd.read_csv("houses.csv")[:140], label="price", quote=True, confidential=False
+        )
     assert price.quota_wait_s == 7200
 
 
@@ -143,5 +149,5 @@ def test_the_page_runs_in_a_notebook_and_an_interrupt_stops_a_call(net):
     cells[-2].metadata["tags"] = ["raises-exception"]
     with net.working():
         NotebookClient(nbformat.v4.new_notebook(cells=cells), startup_timeout=300).execute()
-    assert "Everybody can read" in str(cells[0].outputs)
+    assert "Anybody can become a worker" in str(cells[0].outputs)
     assert cells[-2].outputs[-1]["ename"] == "KeyboardInterrupt"

@@ -15,18 +15,19 @@ from pathlib import Path
 import pytest
 
 from compute.sdk import trainings
-from compute.sdk.trainings import FitOptions, open_training
+from compute.sdk.trainings import FitOptions, TrainingTerms, open_training
 from p2p_aios.node.serving.job_child import PROGRAM
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.units import AIOS
 from testnet.ensemble.processes import command_of
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.jobs.buying import account, alice, ask, interrupted, patch_buyer, refusal, wait_until
-from tests.jobs.inputs import TRAIN
+from tests.jobs.inputs import TRAIN, by_default
 from tests.jobs.json_caller import configure
 from tests.live.manual import first_missing, steps_of, text_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker")]
+PUBLIC = TrainingTerms(confidential=False)
 
 PAGE = "computing/training.md"
 
@@ -116,7 +117,9 @@ def test_nothing_leaves_before_the_user_agrees(net, aios, monkeypatch):
         assert words in refusal(aios, *line, *flags, "--yes")
     write_pretrained(Path("other"), BERT | {"num_hidden_layers": 1})
     texts = ("tickets.csv", "--text", "text", "--label", "topic", "--base", "other")
-    assert "two running workers" in refusal(aios, *TRAIN[:3], *texts, "-o", "refused", "--yes")
+    assert "two running workers" in refusal(
+        aios, *TRAIN[:3], *texts, "-o", "refused", "--yes", "--public"
+    )
     assert account(net).next_nonce == before.next_nonce
     assert not [*Path().glob("refused*")]
 
@@ -158,6 +161,7 @@ def test_the_curl_lines_train_across_a_crash_and_predict(net, node, aios, worker
     section = text_of("computing/json-jobs.md").partition("## Trainings")[2].partition("\n## ")[0]
     upload, train, fetch, predict = re.findall(r"^curl .*(?:\n  .*)*", section, re.M)
     before, cid = node.wallet(), curl(upload)["cid"]
+    train = train.replace('"task": "train"', '"task": "train", "confidential": false')
     with worker.paused():
         id = curl(train, cid=cid)["result"]["id"]
         wait_until(lambda: node.call("training.list"))
@@ -181,6 +185,7 @@ def test_a_node_refuses_bad_trainings_and_cancels_all_trials(net, node, worker):
     before = node.wallet()
     train = {
         "task": "train",
+        "confidential": False,
         "file": node.upload((net.layout.root.parent / "houses.csv").read_bytes()),
     }
     for options in (None, [], {}, {"label": 1}, {"label": "price", "reading": {}}):
@@ -216,6 +221,7 @@ def test_a_training_of_the_last_release_goes_on_with_its_own_split(aios, monkeyp
     with monkeypatch.context() as patch, interrupted(lambda entry: entry.signed):
         patch.setattr(trainings, "plan_training", partial(trainings.plan_training, repeats=3))
         refusal(aios, *line)
+    line = by_default(line)
     assert "not by persons" in str(events_of(aios, *line)[-1]["warnings"])
     assert aios.run("verify", "model", "owned", "--retrain", "owned.csv")[0] == 0
     assert "'customer_id' repeats" in str(events_of(aios, *line, "--overwrite")[-1]["warnings"])
@@ -234,7 +240,7 @@ def test_a_diverged_training_says_what_to_do_and_what_it_has_cost(aios):
 def test_cancelling_stops_a_running_command(net, aios, node, worker):
     def buy():
         with open_training("houses.csv", "stopped", FitOptions(label="price", seed=5)) as training:
-            ask(net, lambda client: training.run(client, alice(net)))
+            ask(net, lambda client: training.run(client, alice(net), PUBLIC))
 
     with ThreadPoolExecutor() as pool, worker.paused():
         running = pool.submit(buy)
@@ -270,7 +276,7 @@ def test_a_run_waits_for_a_slow_worker_and_a_lost_node(net, worker, monkeypatch)
 
     with ExitStack() as faults, open_training("houses.csv", "patient", options) as training:
         faults.enter_context(worker.paused())
-        summary = ask(net, lambda client: training.run(client, alice(net), on_progress=crash_once))
+        summary = ask(net, lambda client: training.run(client, alice(net), PUBLIC, crash_once))
     assert (len(crashes), summary.parts, len(summary.workers)) == (1, 1, 2)
 
 

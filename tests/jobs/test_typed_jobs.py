@@ -40,7 +40,7 @@ def test_workers_give_the_typed_results_of_a_local_run(aios, confidential):
     model = jobs.train(ROWS, **LINEAR, local=True)
     NEW.to_parquet(file := f"typed-{confidential}.parquet")
     words = "job", "run", "predict", file, "--model", model.folder, "--keep", "month"
-    secrecy = ["--confidential"] if confidential else []
+    secrecy = [] if confidential else ["--public"]
     aios(*words, "--keep", "code", *secrecy, "--yes", "-o", f"out-{file}")
     result = pd.read_parquet(f"out-{file}")
     pd.testing.assert_frame_equal(result[["month", "code"]], NEW[["month", "code"]])
@@ -60,7 +60,7 @@ def test_an_open_batch_goes_on_as_it_began(net, capsys):
         interrupted(lambda part: part.is_fetched),
         pytest.raises(KeyboardInterrupt),
     ):
-        buy()
+        buy(confidential=False)
     result = buy()
     assert account(net).nonce == before.nonce + 3
     assert result["code"].to_pylist() == [1.1, 2.5, None] * 2
@@ -78,6 +78,7 @@ def test_a_paid_training_goes_on_as_it_began(net, capsys, confidential):
     with patch("compute.sdk.trainings.plan_training", partial(plan_training, reads_types=False)):
         first = jobs.train(ROWS, **options)
     before = account(net)
+    del options["confidential"]
     assert jobs.train(ROWS, **options, overwrite=True).features == first.features
     shutil.rmtree(out)
     assert jobs.train(ROWS, **options).features == first.features

@@ -23,7 +23,7 @@ def net(tmp_path_factory):
 
 def test_its_audit_convicts_nobody(net, aios, worker):
     job = ("embed", "texts.csv", "--text", "text", "--model", "tex.letters")
-    summary = aios("job", "run", *job, "-o", "public.csv", "--yes")
+    summary = aios("job", "run", *job, "-o", "public.csv", "--yes", "--public")
     assert (summary["parts"], summary["audited_parts"], summary["struck"]) == (1, 0, [])
     await_line(net, "cannot be audited here: result_unrepeatable")
     assert worker.has_bond

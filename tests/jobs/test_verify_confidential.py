@@ -10,7 +10,7 @@ from compute.batch.api import read_record, write_key, write_record
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.part_keys import JobKey
 from tests.jobs.buying import refusal
-from tests.jobs.inputs import CHAT, EMBED, PREDICT, RERANK
+from tests.jobs.inputs import CHAT, EMBED, PREDICT, RERANK, by_default
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("worker")]
 
@@ -27,7 +27,7 @@ def differences(aios, *words):
     [(EMBED, "e.parquet"), (CHAT, "c.jsonl"), (RERANK, "r.csv"), (PREDICT, "p.csv")],
 )
 def test_it_needs_no_blob_and_claims_no_audit(aios, worker, monkeypatch, command, out):
-    aios(*command, "-o", out, "--confidential", "--yes")
+    aios(*by_default(command), "-o", out, "--confidential", "--yes")
     monkeypatch.delattr(Client, "get_blob")
     found = aios("verify", "job", out, "--sample", "1")
     assert (found["verified"], found["workers"]) == (True, [worker.name])
@@ -37,7 +37,7 @@ def test_it_needs_no_blob_and_claims_no_audit(aios, worker, monkeypatch, command
 
 
 def test_a_changed_file_record_or_key_is_named(aios):
-    aios(*EMBED, "-o", "out.jsonl", "--confidential", "--yes")
+    aios(*by_default(EMBED), "-o", "out.jsonl", "--confidential", "--yes")
     out, record = Path("out.jsonl"), read_record("out.jsonl")
     Path("other.csv").write_text(Path("texts.csv").read_text().replace("text 9", "text 0"))
     assert "other rows" in differences(aios, "out.jsonl", "--input", "other.csv")
@@ -64,6 +64,6 @@ def test_a_changed_file_record_or_key_is_named(aios):
 def test_only_a_repetition_finds_a_signed_lie(net, aios):
     with net.working() as liar, liar.lying():
         trusting = ("--confidential", "--worker", liar.name, "--check", "0", "--yes")
-        aios(*EMBED, "-o", "lies.parquet", *trusting)
+        aios(*by_default(EMBED), "-o", "lies.parquet", *trusting)
     assert aios("verify", "job", "lies.parquet", "--sample", "0")["verified"]
     assert f"{liar.name}): the worker's result is wrong" in differences(aios, "lies.parquet")

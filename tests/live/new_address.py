@@ -12,7 +12,7 @@ from testnet.lab.qa.results import TrialOrder
 from testnet.lab.qa.testbed import Testbed
 from testnet.lab.qa.users import HostUser
 
-PREDICT = "job run predict new.csv --model model --yes -o"
+PREDICT = "job run predict new.csv --model model --public --yes -o"
 
 
 async def move_worker(testbed):

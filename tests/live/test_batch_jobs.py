@@ -20,7 +20,7 @@ import pytest
 import trio
 from openai.types import CreateEmbeddingResponse
 
-from compute.sdk.trainings import FitOptions, open_training
+from compute.sdk.trainings import FitOptions, TrainingTerms, open_training
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.ledger.compute.queries import ListJobs
@@ -48,6 +48,7 @@ from tests.rpc.test_rpc_tls import secured
 
 pytestmark = [pytest.mark.slow, pytest.mark.large]
 
+PUBLIC = TrainingTerms(confidential=False)
 KEYS = [generate_key() for _ in range(4)]
 """Of the standalone workers, by their numbers."""
 ONE_EPOCH = replace(
@@ -194,7 +195,7 @@ async def train_with_faults(net, training, events):
     with trio.fail_after(WAIT_S_MAX):
         async with net.client() as client, joined(client, [liar]), trio.open_nursery() as nursery:
             nursery.start_soon(disturb)
-            summary = await training.run(client, alice(net), on_progress=events.append)
+            summary = await training.run(client, alice(net), PUBLIC, events.append)
             bonded = {worker.address for worker in await client.workers() if worker.bond}
             nursery.cancel_scope.cancel()
     assert successor.service.restarts == 1
@@ -235,7 +236,7 @@ def test_a_training_and_a_json_job_outlast_a_crash_of_the_node(net, node, monkey
 
     with working(net, 3) as slow, open_training("houses.csv", "patient", options) as training:
         slow.send_signal(signal.SIGSTOP)
-        summary = ask(net, lambda client: training.run(client, alice(net), on_progress=crash_once))
+        summary = ask(net, lambda client: training.run(client, alice(net), PUBLIC, crash_once))
         wait_until((net.layout.node("node-0") / "data/jobs" / jobs[0] / ENDED).exists)  # no call
     assert (summary.parts, len(summary.workers)) == (1, 2)
     assert node.end(jobs[0])["state"] == "done"

@@ -50,7 +50,7 @@ def test_validators_repeat_parts_and_answers_from_their_pixels(net, tmp_path):
     aios("model", "publish", "leaves", "--name", "leaves")
     predict = ("job", "run", "predict", "farms/red", "--model", "leaves")
     with working(net, 0):
-        summary = aios(*predict, "-o", "bought.csv", "--yes")
+        summary = aios(*predict, "-o", "bought.csv", "--yes", "--public")
     aios(*predict, "-o", "own.csv", "--local")
     assert (summary["rows"], summary["bad_rows"], summary["unaudited_parts"]) == (20, 0, 0)
     assert Path("bought.csv").read_bytes() == Path("own.csv").read_bytes()

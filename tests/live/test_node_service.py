@@ -243,7 +243,7 @@ def test_systemd_runs_an_invited_worker_whose_ray_downloads_a_model(
     start("box", f"{unit}\n[Service]\nEnvironment={hub}", "waiting for work")
     url = read_plan(layout_at(tmp_path / ".testnet")).nodes[0].url
     job = "job run embed texts.csv --model owner/tiny -o out.jsonl --key .testnet/keys/alice.pem"
-    aios("host", f"--rpc {url} {job} --yes", *host)
+    aios("host", f"--rpc {url} {job} --yes --public", *host)
     assert "models--owner--tiny" in inside("ls", "/var/cache/aios")
     status = json.loads(aios("box", "worker status --json"))
     assert status["ray"]

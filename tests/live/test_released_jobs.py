@@ -107,7 +107,7 @@ def guest(name: str):
 
 def buy_from(address: str, name: str) -> None:
     out = f"{address}/{name}"
-    summary = buyer(f"job run {BATCHES[name]} {IN_ONE_PART} {ONLY_FOR_THE_GUEST} -o {out}")
+    summary = buyer(f"job run {BATCHES[name]} {IN_ONE_PART} {ONLY_FOR_THE_GUEST} --public -o {out}")
     assert (summary["workers"], summary["audited_parts"], summary["struck"]) == ([address], 1, [])
     assert read_output(out) == read_output(f"done/{name}")
 

@@ -29,7 +29,7 @@ ENCODER: Final = "sentence-transformers/all-MiniLM-L6-v2"
 JOBS: Final = (
     f"embed texts.csv --text text --model {ENCODER} -o vectors.parquet",
     "train site-a.csv --label income -o model",
-    "predict new.csv --model model/model.onnx -o out.csv --confidential",
+    "predict new.csv --model model/model.onnx -o out.csv",
 )
 SETTLING_S: Final = 60
 """When a testnet is ready, its validators still load kernels, and then drop them again."""

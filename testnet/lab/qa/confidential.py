@@ -103,10 +103,10 @@ class ConfidentialStory:
         write_texts(self._buyer.home / "few.csv", 4)
         job, few = (f"embed {file} --model {ENCODER}" for file in ("texts.csv", "few.csv"))
         self._testbed.tell(f"a local run of {self._size.texts:,} texts")
-        warming = await self._market.order(few, "few.parquet", "--part-rows 1")
+        warming = await self._market.order(few, "few.parquet", "--public --part-rows 1")
         await self._buyer.run(f"job run {job} --local -o local.parquet")
         await warming.follow()
-        public = await self._measure(job, "public", "")
+        public = await self._measure(job, "public", "--public")
         secret = await self._measure(job, "confidential", "--confidential")
         ratios = {f"{name}_ratio": round(secret[name] / public[name], 3) for name in public}
         self._testbed.result.figures |= ratios
@@ -201,9 +201,9 @@ class ConfidentialStory:
         await search.sample([])
         before = self._check_secrecy()
         search.found.clear()
-        batch = await self._market.order(CLAIMS, "public.csv", f"--part-rows {PART_ROWS}")
+        batch = await self._market.order(CLAIMS, "public.csv", f"--public --part-rows {PART_ROWS}")
         parts = await batch.finish(LOCAL)
-        await self._buyer.run(f"job run {TRAINING} -o public-model --yes")
+        await self._buyer.run(f"job run {TRAINING} -o public-model --public --yes")
         await search.sample(parts)
         due = [(kind, "files") for kind in search.canaries]
         due += [(kind, "answers") for kind in self._batch_kinds]

@@ -114,7 +114,7 @@ class WorkersStory:
 
     async def batch(self) -> str:
         write_texts(self._host.home / "texts.csv", ROWS)
-        job = self._host.serve(f"{EMBED} --part-rows {PART_ROWS} -o vectors.parquet --yes")
+        job = self._host.serve(f"{EMBED} --part-rows {PART_ROWS} -o vectors.parquet --public --yes")
         job.may_end = True
         await self._until_calculating(self._box)
         with job.paused():  # So it cannot end first, however slowly Ray starts.

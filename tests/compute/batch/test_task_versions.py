@@ -13,7 +13,7 @@ from compute.answers.skills import canonical
 from compute.batch.api import RequestReader, choose_model, read_record, write_record
 from compute.engines import TASKS, list_engines
 from compute.pretrained.api import open_base
-from compute.sdk.batches import open_batch
+from compute.sdk.batches import BatchTerms, open_batch
 from compute.verify.batch import verify_job
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
@@ -90,7 +90,7 @@ async def open_network(model, compute=5):
 
 async def refuse(client, task, source):
     with open_batch(task, source, task, "o.jsonl") as batch, pytest.raises(Invalid) as refusal:
-        await batch.run(client, ALICE)
+        await batch.run(client, ALICE, BatchTerms(confidential=False))
     assert (await client.account(ALICE.address)).next_nonce == 0
     return str(refusal.value)
 
@@ -124,7 +124,9 @@ async def test_a_batch_that_has_begun_keeps_its_engine_and_its_orders():
     async def run(chosen):
         opening = open_batch("embed", "plain.csv", "embed", "o.jsonl", chosen=chosen)
         with opening as batch, trio.CancelScope() as scope:
-            await batch.run(client, ALICE, on_rows=lambda *_: scope.cancel())
+            await batch.run(
+                client, ALICE, BatchTerms(confidential=False), on_rows=lambda *_: scope.cancel()
+            )
         await solo.finalize()
         return batch
 

@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from compute.sdk.batches import open_batch
+from compute.sdk.batches import BatchTerms, open_batch
 from p2p_aios.crypto.keystore import generate_key, load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.types.compute import JobKind, RegisterWorker
@@ -29,9 +29,9 @@ async def compare_prices(
     """
 
     async def quote(name: str, workers: int) -> int:
-        source = network.layout.root / name
+        source, terms = network.layout.root / name, BatchTerms(confidential=False)
         with open_batch(task, source, model, source.with_suffix(f".{workers}.parquet")) as batch:
-            quoted = await batch.quote(network.client, network.key.address)
+            quoted = await batch.quote(network.client, network.key.address, terms)
         if quoted.workers != workers:
             why = f"the quote counts {quoted.workers} workers, not {workers}"
             raise Unavailable("testnet_failed", why)

@@ -93,7 +93,7 @@ async def measure_scale(validators: int, report: Callable[[str], None]) -> Measu
     for rows in WORKS:
         for into, title, terms in (
             (figures, rows.task, BatchTerms(confidential=Confidentiality())),
-            (peers, f"public_{rows.task}", BatchTerms()),
+            (peers, f"public_{rows.task}", BatchTerms(confidential=False)),
         ):
             measured = await _run(validators, rows, terms)
             report(f"{title}: {measured['parts_per_s']:.0f} parts a second")
@@ -154,4 +154,4 @@ def _plan_part(validator: TimedValidator, rows: EqualRows, terms: BatchTerms) ->
     window = tariff.usual_window(spec.base, part.work_ms)
     order = SubmitJob(JobKind.BATCH, (), arguments, terms.payment(part), window)
     order = replace(order, payment=tariff.usual_payment(order, offers[0].cover))
-    return UsualPart(order, part.rows * rows.measured_s, terms.confidential is not None)
+    return UsualPart(order, part.rows * rows.measured_s, bool(terms.confidential))

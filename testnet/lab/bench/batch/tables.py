@@ -82,6 +82,7 @@ async def _measure(commands: _AdultCommands, rows: int, keys: Sequence[KeyPair])
     async with open_local_network(NetworkSpec(root=layout.root)) as network:
         client, plan = network.client, network.plan
         paying = ("--yes", f"--rpc={plan.nodes[0].url}", f"--key={layout.wallet('alice')}")
+        public = (*paying, "--public")
         first, second = (make_batch_worker(layout, plan, n, key) for n, key in enumerate(keys))
         async with joined(client, [first]):
             async with joined(client, [second]):
@@ -90,12 +91,11 @@ async def _measure(commands: _AdultCommands, rows: int, keys: Sequence[KeyPair])
                     source = commands.write(f"file {number}.csv", rows)
                     peer.append(await commands.predict(source))
                     local.append(await run_job("local", source, "--local"))
-                    bought.append(await run_job("bought", source, *paying, **roles))
-                    options = (*paying, "--confidential")
-                    confidential.append(await run_job("confidential", source, *options, **roles))
+                    bought.append(await run_job("bought", source, *public, **roles))
+                    confidential.append(await run_job("confidential", source, *paying, **roles))
                 stored_bytes = await _count_stored_bytes(client, bought[-1].out)
                 large_source = commands.write("large file.csv", GROWTH * rows)
-                large = await run_job("bought", large_source, *paying, **roles)
+                large = await run_job("bought", large_source, *public, **roles)
             price_ratio = await compare_prices(network, keys[0].address, "predict", commands.model)
     large_peer, csv_bytes = await commands.predict(large_source), source.stat().st_size
     memory_mb = median(run.memory_mb["command"] for run in bought)

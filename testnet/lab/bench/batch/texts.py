@@ -19,7 +19,7 @@ import trio
 from pyarrow import csv
 
 from compute.contributor.api import OwnHead
-from compute.sdk.batches import ReadingOptions, open_batch
+from compute.sdk.batches import BatchTerms, ReadingOptions, open_batch
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.ledger.compute.queries import GetOffers, get_offers
@@ -83,7 +83,7 @@ async def _measure(commands: _EmbedCommands, plan: Plan, keys: Sequence[KeyPair]
     local_tenth = await run("a tenth, local", "tenth.csv", "--local")
     local = await run("local", "all.csv", "--local")
     save_keystore(key_file := layout.root / "submitter.pem", keys[4], None)
-    paying = ("--yes", f"--rpc={url}", f"--key={key_file}")
+    paying = ("--yes", "--public", f"--rpc={url}", f"--key={key_file}")
     halves, thirds = commands.spread(2), commands.spread(3)
     first, second, victim = (make_batch_worker(layout, plan, n, keys[n]) for n in range(3))
     liar = make_batch_worker(layout, plan, 3, keys[3], faked=1)
@@ -166,7 +166,7 @@ async def _count_blocks(commands: _EmbedCommands, client: Client, key: KeyPair) 
         out = folder / f"row-{number}.parquet"
         with open_batch("embed", str(source), commands.encoder, out, options) as batch:
             before = (await client.status()).height
-            await batch.run(client, key)
+            await batch.run(client, key, BatchTerms(confidential=False))
             blocks.append((await client.status()).height - before)
     commands.timer.report(f"one row: {', '.join(map(str, blocks))} blocks")
     return blocks

@@ -6,7 +6,7 @@ docs/reference/benchmarks.md has the method.
 import os
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -62,7 +62,8 @@ class _BenchJob:
     async def run(self, title: str, network: LocalNetwork, terms: TrainingTerms) -> TrainingSummary:
         out, begun_s = self.source.with_name(title), time.monotonic()
         with open_training(self.source, out, self.options, part_ms=self.part_ms) as training:
-            summary = await training.run(network.client, network.key, terms)
+            public = replace(terms, confidential=False)  # The figures count audits and seals.
+            summary = await training.run(network.client, network.key, public)
         parts = f"{summary.parts} parts, {summary.audited_parts} audited"
         self.report(f"{title}: {time.monotonic() - begun_s:.0f} s, {parts}")
         return summary

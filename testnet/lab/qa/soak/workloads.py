@@ -70,7 +70,7 @@ class SoakWorkloads:
         rounds: dict[str, Callable[[int], Awaitable[None]]] = {
             "transfers": self._pay,
             "chats": self._chat,
-            "public": partial(self._buy_batch, "public", ""),
+            "public": partial(self._buy_batch, "public", "--public"),
             "confidential": partial(self._buy_batch, "confidential", "--confidential"),
             "training": self._train,
             "study": self._study,
@@ -137,7 +137,7 @@ class SoakWorkloads:
 
     async def _train(self, number: int) -> None:
         _write_rows(self._begin_round("training"), f"training-{number}")
-        await self._buy("training", number, TRAINING, "", ROWS, "")
+        await self._buy("training", number, TRAINING, "--public", ROWS, "")
         await self._type("training", f"verify model {ROUND}/bought")
 
     async def _study(self, number: int) -> None:
