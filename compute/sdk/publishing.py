@@ -55,7 +55,7 @@ async def draft_training_record(
     folder = Path(folder)
     id = find_training(folder, (await client.chain())[0])
     if id is None:
-        why = "this training was not bought on this chain; `aios model import` records its model"
+        why = "this is no public training of this chain; `aios model import` records its model"
         raise Invalid("unknown_job", why)
     await require_newest(client, "the model of a training", "learning")
     if (await client.read(get_training, GetJob(id))).submitter != sender:

@@ -166,13 +166,15 @@ def test_both_files_can_lie_in_s3(aios, bucket):
         assert out.read_bytes() == Path("h.csv").read_bytes()
 
 
-@pytest.mark.usefixtures("aios")
-def test_the_programs_of_the_manual_get_the_same_vectors():
+def test_the_programs_of_the_manual_get_the_same_vectors(aios):
     with_trio = text_of("computing/python.md").partition("## With Trio and files")[2]
     page, names = with_trio + text_of("reference/jobs.md"), {}
-    for program in re.findall(r"```python\n(.*?)```", page, re.S):
-        exec(program.replace("sentence-transformers/all-MiniLM-L6-v2", "encoder"), names)
+    bought, by_hand = re.findall(r"```python\n(.*?)```", page, re.S)
+    exec(bought.replace("sentence-transformers/all-MiniLM-L6-v2", "encoder"), names)
+    assert names["summary"].key_file
     written = pyarrow.parquet.ParquetFile("vectors.parquet").read()["embedding"].to_pylist()
+    aios(*EMBED, "-o", "vectors.parquet", "--local", "--overwrite")
+    exec(by_hand, names)
     assert [*map(list, names["vectors"])] == written[2:4]
 
 

@@ -53,8 +53,8 @@ def test_workers_of_only_public_parts_are_refused_and_get_nothing(net, aios):
 @pytest.mark.usefixtures("workers")
 def test_no_row_reaches_the_disk_of_a_node(net, aios):
     def is_stored(text):
-        files = (path for path in (net.layout.node("node-0") / "data").rglob("*") if path.is_file())
-        return any(text.encode() in file.read_bytes() for file in files)
+        paths = [*net.layout.root.rglob("*"), *net.parts.chain.blobs.root.rglob("*")]
+        return any(text.encode() in path.read_bytes() for path in paths if path.is_file())
 
     def embed(text, *flags):
         Path("row.csv").write_text(f"text\n{text}\n")

@@ -86,12 +86,19 @@ def test_the_guide_buys_the_model_of_a_local_run(net, aios):
             printed += errors
         assert first_missing(step.shown, printed) is None, printed
     spent = before.balance - account(net).balance
+    assert 0 < spent / AIOS <= float(re.search(r"at most (\S+) AIOS", printed)[1])
+
+
+def test_the_program_of_the_guide_finds_a_public_training(net, aios):
+    before, line = account(net), (*TRAIN, "--search", "4", "-o", "searched")
+    printed = aios.run(*line, "--yes")[2]
+    spent = before.balance - account(net).balance
     assert 0.9 < spent / AIOS / float(re.search(r"at most (\S+) AIOS", printed)[1]) <= 1
 
     # The program has another output, and so no journal. It finds the trainings on the chain.
     exec(re.search(r"```python\n(.*?)```", text_of(PAGE), re.S)[1], names := {})
     assert before.balance - account(net).balance == spent
-    *parts, done = events_of(aios, *TRAIN, "--search", "4", "-o", "model", "--overwrite")
+    *parts, done = events_of(aios, *line, "--overwrite")
     assert [part["done"] for part in parts if part["loss"] > 0] == [1, 2, 3, 4]
     assert names["summary"].paid == int(done["paid"]) == spent - int(done["fees"])
     for command in ("show", "wait"):
