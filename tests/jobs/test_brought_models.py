@@ -200,7 +200,7 @@ def test_python_finds_the_open_batch_of_an_uncorrected_model(net, capsys):
             interrupted(lambda part: part.is_fetched),
             pytest.raises(KeyboardInterrupt),
         ):
-            buy()
+            buy(confidential=False)
         assert buy().num_rows == 4
         assert "began with AIOS 0.14" in capsys.readouterr().err
         assert len({*calls.glob("*")} - earlier) == 1
@@ -270,7 +270,7 @@ class TestWithAnHonestWorker:
         before, command = account(net), (*COMMAND[:3], "costly.csv", *COMMAND[4:])
         out = f"costly{len(flags)}.csv"
         summary = aios(*command, "-o", out, "--yes", "--part-rows", "1", *flags)
-        assert (summary["parts"], summary["audited_parts"]) == (2, 0 if flags else 2)
+        assert (summary["parts"], summary["audited_parts"]) == (2, 2 if flags else 0)
         assert Path(out).read_text().count("row_too_costly") == 1
         assert worker.has_bond
         check_run(net, aios, command, summary, before)
@@ -278,7 +278,8 @@ class TestWithAnHonestWorker:
     def test_an_audit_catches_a_liar(self, net, aios, worker):
         before = account(net)
         with ThreadPoolExecutor() as pool, net.working() as liar, liar.lying(), worker.paused():
-            buying = pool.submit(aios, *COMMAND, "-o", "lied.csv", "--yes", "--part-rows", "3")
+            line = (*COMMAND, "-o", "lied.csv", "--yes", "--public", "--part-rows", "3")
+            buying = pool.submit(aios, *line)
             wait_until(lambda: not liar.has_bond or buying.done())
         assert buying.result()["struck"] == [liar.name]
         check_run(net, aios, COMMAND, buying.result(), before)

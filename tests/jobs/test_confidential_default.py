@@ -70,6 +70,13 @@ def test_no_row_reaches_the_disk_of_a_node(net, aios):
 
 
 @pytest.mark.usefixtures("workers")
+def test_python_pays_once_for_the_same_rows_in_another_order(net):
+    first, before = jobs.embed(["one", "two"], model="encoder", max_cost=50), account(net)
+    assert jobs.embed(["two", "one"], model="encoder", max_cost=50) == first.take([1, 0])
+    assert account(net).nonce == before.nonce
+
+
+@pytest.mark.usefixtures("workers")
 def test_an_open_and_a_finished_public_batch_go_on_and_are_paid_once(net, aios):
     before, line = account(net), (*predicting("begun", 30), "--yes")
     with interrupted(lambda part: part.signed):

@@ -69,4 +69,4 @@ def test_rows_stay_with_their_results_and_a_shuffle_is_not_paid_again(net, tmp_p
     finally:
         head.stop()
         shutil.rmtree(config.folder, ignore_errors=True)
-    assert account(net).nonce == before.nonce + 1
+    assert account(net).nonce == before.nonce + 2, "one order, and its payment"

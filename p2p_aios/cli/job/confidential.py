@@ -24,7 +24,7 @@ class ConfidentialFlags:
     ] = False
     is_public: Annotated[
         bool,
-        typer.Option("--public", help="Publish rows, results and model. Validators check them."),
+        typer.Option("--public", help="Let everybody read rows, results and model."),
     ] = False
     workers: Annotated[
         list[str] | None,
