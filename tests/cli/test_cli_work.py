@@ -155,7 +155,7 @@ def test_base_and_shard(run: Run, files: Path) -> None:
 
 @pytest.mark.usefixtures("keys", "worker")
 def test_jobs_run_from_files(run: Run, node: Node, blobs: Path) -> None:
-    alice = ("-k", "alice", "--layers", "4,3,2", "--wait")
+    alice = ("-k", "alice", "--layers", "4,3,2", "--public", "--wait")
     ran = run("job", "submit", "evaluate", "base.bin", "test.bin", *alice)
     assert "of 40 correct" in ran.out
     assert ran.err.splitlines()[-1].startswith("job ")
@@ -179,6 +179,7 @@ def test_jobs_run_from_files(run: Run, node: Node, blobs: Path) -> None:
 def test_a_job_that_nobody_does(run: Run, node: Node) -> None:
     node.call(register_worker, node.backend)
     order = ("job", "submit", "evaluate", "base.bin", "test.bin", "--layers", "4,3,2")
+    order += ("--public",)
     sent = run(*order, "--payment", "2.5", "--window", "20", "-k", "alice", "--json").json
     node.call(node.stop)
     job = run("job", "show", sent["id"], "--json").json
@@ -210,6 +211,7 @@ def test_a_job_that_nobody_does(run: Run, node: Node) -> None:
 def test_mistakes_are_found_before_they_cost(run: Run) -> None:
     for arguments, code, exit_code in (
         (("train", "base.bin", "--layers", "4,2"), "model_misshapen", 1),
+        (("evaluate", "base.bin", "test.bin", "--layers", "4,3,2"), "confidential_unsupported", 1),
         (("train", "nothing", "--layers", "4,2"), "unknown_blob", 1),
         (("train", "base.bin", "--layers", "4,3,2", "--learning-rate", "x"), "number_malformed", 2),
         (("train", "base.bin", "--layers", "4,3,2", "--epochs", "5000"), "schema_mismatch", 1),

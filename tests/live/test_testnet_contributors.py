@@ -155,7 +155,7 @@ def test_a_wrong_output_costs_place_and_bond(testnet: Standing, machine: Machine
     order = ["--layers", "64,64,10", "--payment", "5", "--window", "240", "--wait"]
     with machine.joined("--capacity", "1", program=[str(LIAR)]):
         assert len(machine.aios("worker", "list")) == len(testnet.plan.workers) + 1
-        machine.aios("job", "submit", "evaluate", *files, *order)
+        machine.aios("job", "submit", "evaluate", *files, *order, "--public")
         until = time.monotonic() + WAIT_S_MAX
         while len(machine.aios("worker", "list")) > len(testnet.plan.workers):
             assert time.monotonic() < until

@@ -164,7 +164,8 @@ def test_the_benchmark_of_graphs_names_the_extra_that_it_needs(user):
 
 
 def test_a_job_ends_with_the_receipt_that_a_checkout_would_give(testnet):
-    done = testnet.aios("job", "submit", "evaluate", "base.bin", "test.bin", *LAYERS, "--wait")
+    order = ("job", "submit", "evaluate", "base.bin", "test.bin", "--public")
+    done = testnet.aios(*order, *LAYERS, "--wait")
     assert done["score"]["rows"] == 360
     job = testnet.aios("job", "show", done["id"])
     assert job["state"] == "settled"

@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver, submit
 from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, parse_scaled
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.aggregation import (
@@ -45,9 +46,9 @@ UPDATE_LIMIT: Final = 8 * PARAMETER_ONE
 
 @dataclass(frozen=True, slots=True)
 class JobTerms:
-    """Payment and time limit of a job, and whether to wait for it."""
+    """Payment and time limit of a job, whether to wait for it, and the consent to publish."""
 
-    HEADING = "Payment and time"
+    HEADING = "The order"
     payment: Annotated[
         str,
         typer.Option(
@@ -73,6 +74,9 @@ class JobTerms:
     is_waited: Annotated[
         bool, typer.Option("--wait", "-w", help="Wait for the job's output, also beyond --timeout.")
     ] = False
+    is_public: Annotated[
+        bool, typer.Option("--public", help="Let everybody read the files. Needed to name any.")
+    ] = False
 
 
 @app.command()
@@ -91,7 +95,7 @@ def evaluate(
     """Calculate the score of a model on a shard.
 
     \b
-    aios job submit evaluate base.bin test.bin --layers 64,64,10 --wait
+    aios job submit evaluate base.bin test.bin --layers 64,64,10 --public --wait
     aios job submit evaluate --task 3f9c... --wait
     """
     subject = find_subject(shape)
@@ -119,7 +123,7 @@ def train(
     """Train a model on the data of a worker. The output is an update to the base model.
 
     \b
-    aios job submit train base.bin --layers 64,64,10 --epochs 2 --wait
+    aios job submit train base.bin --layers 64,64,10 --epochs 2 --public --wait
     """
     subject = find_subject(shape)
     plan = subject.specification.plan if subject.specification else PLAN
@@ -155,7 +159,7 @@ def aggregate(
     """Combine several updates, and add them to a base model (eq. 7). The output is the new model.
 
     \b
-    aios job submit aggregate a.bin b.bin --base base.bin --layers 64,64,10 --wait
+    aios job submit aggregate a.bin b.bin --base base.bin --layers 64,64,10 --public --wait
     """
     subject = find_subject(shape)
     like = subject.specification
@@ -188,6 +192,12 @@ def _order(
     schema.decode(type(arguments), job.arguments)
     schema.decode(SubmitJob, schema.encode(job))
     uploads = [blob.data for blob in inputs if blob.data is not None]
+    if uploads and not terms.is_public:
+        raise Invalid(
+            "confidential_unsupported",
+            "such a job cannot be confidential, so nothing was sent; if everybody may read its "
+            "files, give --public",
+        )
     ask(partial(require_taker, job=job, account=signing.address))
     if terms.payment != JobTerms().payment and (loss := ask(partial(describe_loss, job=job))):
         warn(f"note: {loss}; raise --payment")
