@@ -25,8 +25,8 @@ from compute.studies.settings import read_settings, write_settings
 from tests.releases.last import LOCK
 
 OPEN = DisclosureRules(allows_two_sites=True, allows_site_figures=True)
-ANY_COLUMN = Cohort(accepted=("*",))
-"""With it, a study goes on although its sites differ."""
+ACCEPTING = Cohort(accepted=("*", "repeated-ids"))
+"""Tests of arithmetic divide their rows as unevenly as they can, which the checks would refuse."""
 VECTORS = Path(__file__).parents[1] / "vectors" / "studies"
 
 
@@ -61,7 +61,7 @@ def kind_of(frame, name):
     return "number" if pd.api.types.is_numeric_dtype(frame[name]) else "text"
 
 
-def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32), cohort=None):
+def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32), cohort=ACCEPTING):
     """rules: for all sites, or a list with those of each."""
     settings = read_settings(algorithm.settings, write_settings(settings))
     rules = tuple(rules) if isinstance(rules, list) else (rules,) * sites

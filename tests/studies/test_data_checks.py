@@ -25,7 +25,7 @@ from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.studies import StudyKind
 from testnet.trials.checks import run_checks
 from tests.studies import test_score
-from tests.studies.local import ANY_COLUMN, OPEN, begin, rows_of, run, trace
+from tests.studies.local import OPEN, begin, rows_of, run, trace
 from tests.studies.snapshots import snap
 from tests.studies.superseded import superseded
 from tests.studies.test_false_alarms import find_odd
@@ -99,8 +99,8 @@ def test_a_validation_compares_the_inputs_of_its_model():
     settings, attachment = test_score.request_for(test_score.line())
     frames = [first.assign(x=first.x * 30, g=first.g + "x"), *others]
     with pytest.raises(Invalid, match=r"sites_differ.*--accept x"):
-        run(test_score.ALGORITHM, settings, frames, attachment=attachment)
-    result = run(test_score.ALGORITHM, settings, frames, attachment=attachment, cohort=ANY_COLUMN)
+        run(test_score.ALGORITHM, settings, frames, attachment=attachment, cohort=Cohort())
+    result = run(test_score.ALGORITHM, settings, frames, attachment=attachment)
     (text,) = (text for text in result.warnings if text.startswith("At "))
     assert text.startswith("At 'site-0', column 'x' seems to have other units")
 
@@ -150,7 +150,7 @@ def test_the_totals_show_neither_an_unused_identifier_nor_its_site():
     for site, name in enumerate(["mrn", "hiv_patient_id"]):
         sites = [rows_of(frame, algorithm.needs(settings)) for frame in spoilt()]
         sites[site] = replace(sites[site], repeated=RepeatedIdentifier(name, 9 + site))
-        course = begin(algorithm, settings, 3, CLOSED, cohort=Cohort(accepted=("repeated-ids",)))
+        course = begin(algorithm, settings, 3, CLOSED)
         list(course.run_locally(sites))
         assert "repeats" in course.result.warnings[0]
         states.add(course.state)

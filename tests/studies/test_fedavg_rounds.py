@@ -28,7 +28,7 @@ from p2p_aios.types.pretrained import AllowedBases
 from p2p_aios.units import FIXED_ONE
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.live.aios_here import AiosHere
-from tests.studies.local import ANY_COLUMN, VECTORS, begin, frame_of
+from tests.studies.local import VECTORS, begin, frame_of
 from tests.studies.test_fedavg import (
     AVERAGING,
     CNN,
@@ -47,7 +47,7 @@ def conduct(frames=PATIENTS, label="ill", rules=AVERAGING, rosters=None, allowed
     """The ended course, its settings, and what it gave to the rounds."""
     made = ALGORITHM.make(label, **options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
-    course, training = begin(ALGORITHM, settings, len(frames), rules, cohort=ANY_COLUMN), None
+    course, training = begin(ALGORITHM, settings, len(frames), rules), None
     sites = sites_of(frames, settings, attachment=attachment, **allowed or {})
     for _ in course.run_locally(sites, rosters):
         training = course.rounds.training if course.rounds else training

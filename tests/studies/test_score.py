@@ -16,7 +16,6 @@ from compute.exact.quantize import quantize
 from compute.export.model import AllowedFamily, TrainedModel, as_table, load_model
 from compute.export.scoring import score_table
 from compute.features.document import ClassLabel, FeaturesDocument, NumberFeature, NumberLabel
-from compute.studies.cohort import Cohort
 from compute.studies.kinds.score.algorithm import ALGORITHM, AssessSites
 from compute.studies.kinds.score.report import present
 from compute.studies.rows import RowChunk
@@ -429,8 +428,7 @@ def test_the_default_rules_leave_a_useful_report(shared, name, label, positive, 
     model = train(features, ModelSpec(ModelKind.LINEAR, (features.width, 2)), table)
     files = sorted(folder.glob("site-*.csv"))
     frame = pd.concat(pd.read_csv(file).assign(site=file.stem) for file in files)
-    request = request_for(model.with_decision(positive, threshold), positive, "sex")
-    result = validate(request, frame, cohort=Cohort(accepted=("chol",)))
+    result = validate(request_for(model.with_decision(positive, threshold), positive, "sex"), frame)
     for shown in ("metrics", "groups", "gaps"):
         assert figures_of(result, shown).estimate.notna().all()
     assert len(result.tables["calibration"].rows) >= 7

@@ -21,7 +21,7 @@ from compute.export.model import load_model
 from compute.images.decoding import read_image
 from compute.sdk.adapting import adapt_model
 from compute.sdk.studies import choose_kind, order_study
-from compute.studies.cohort import parse_where
+from compute.studies.cohort import Cohort, parse_where
 from compute.studies.fixed_files import FixedFile
 from compute.studies.frozen import embedding
 from compute.studies.frozen.copies import find_alike, join_rows, thumbnail_of
@@ -68,7 +68,7 @@ def home(tmp_path, monkeypatch):
 def train(paths, rules=WILLING, **options):
     order = order_study("train-head", **options)
     sites = [site_rows(path, order) for path in paths]
-    course = begin(ALGORITHM, settings_of(order), len(sites), rules)
+    course = begin(ALGORITHM, settings_of(order), len(sites), rules, cohort=Cohort())
     steps = list(course.run_locally(sites))
     result = course.result
     return SimpleNamespace(result=result, model=unpack_outcome(result), sites=sites, steps=steps)

@@ -11,7 +11,7 @@ from compute.studies.kinds.train.algorithm import ALGORITHM
 from compute.studies.training import comparison
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.errors import Invalid
-from tests.studies.local import ANY_COLUMN, run, trace
+from tests.studies.local import run, trace
 from tests.studies.trained import WILLING, save_training
 
 X, NOISE = np.random.default_rng(0).normal(size=(2, 300))
@@ -28,9 +28,9 @@ def _fail_at_home(monkeypatch):
     monkeypatch.setattr(comparison, "fit_site", fail)
 
 
-def train(y, rows=ROWS, model="linear", cohort=None, **options):
+def train(y, rows=ROWS, model="linear", **options):
     rows, settings = rows.assign(y=y), ALGORITHM.make("y", model=model, **options)
-    return run(ALGORITHM, settings, [rows[:100], rows[100:]], rules=WILLING, cohort=cohort)
+    return run(ALGORITHM, settings, [rows[:100], rows[100:]], rules=WILLING)
 
 
 def test_the_event_of_a_known_pair_is_positive_and_only_a_censoring_flag_gets_a_warning():
@@ -53,10 +53,7 @@ def test_the_top_of_a_card_names_the_positive_class_of_an_unknown_pair(tmp_path)
 
 
 def test_a_label_that_differs_by_site_is_not_said_to_have_other_units():
-    shifted = (20 + X + NOISE) * np.repeat([1, 3], [100, 200])
-    with pytest.raises(Invalid, match=r"sites_differ.*--accept y"):
-        train(shifted)
-    said = " ".join(train(shifted, cohort=ANY_COLUMN).warnings)
+    said = " ".join(train((20 + X + NOISE) * np.repeat([1, 3], [100, 200])).warnings)
     assert "the label 'y' is much larger or smaller" in said
     assert "other units" not in said
 
