@@ -58,6 +58,8 @@ def describe_disclosure(spec: SubmitStudy, rules: DisclosureRules) -> str:
     said = algorithm.discloses(asked, rules)
     if checks := algorithm.checks_of(asked):
         said += f" {_COMPARED}" if checks.person else f" {_COMPARED} {_REPEATS}"
+        if checks.person and checks.holds_back:
+            said += " The sites add up the squares of how many rows each person has."
     if algorithm.plan_rounds:
         said += f" {disclose_rounds(spec, rules)}"
     if not (algorithm.has_model or find_kind(spec.kind.name).runs_app):

@@ -1,18 +1,24 @@
 """A study acts on what its checks find: it uses the column of persons, or names the way on."""
 
 import json
+from decimal import Decimal
 
 import numpy as np
 import pandas as pd
 import pytest
 import statsmodels.formula.api as smf
+from statsmodels.stats.proportion import proportion_confint
 
 from compute.contributor.studies.api import check_table
 from compute.contributor.studies.asking import _say_question
 from compute.sdk.studies import _draft, order_study
-from compute.studies.cohort import read_cohort
+from compute.studies.cohort import Cohort, read_cohort
 from compute.studies.quality.accepting import refuse_columns
+from compute.studies.quality.intervals import widen_intervals
+from compute.studies.registry import find_kind
+from compute.studies.result import ResultTable, StudyResult
 from compute.studies.sealing import REASON_BYTES
+from compute.studies.training.doubts import NO_BETTER
 from compute.studies.wording import describe_request
 from p2p_aios import study
 from p2p_aios.cli.main import main
@@ -21,7 +27,7 @@ from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.studies import StudySite
 from testnet.trials.checks import run_checks
 from testnet.trials.persons import name_person
-from tests.studies.local import begin, rows_of
+from tests.studies.local import begin, frame_of, rows_of, run
 from tests.studies.snapshots import run_on_files
 from tests.studies.test_data_checks import MISTAKES, OPTIONS, WILLING, spoilt, warnings_of
 
@@ -64,13 +70,18 @@ def test_one_refusal_names_all_findings_and_each_must_be_accepted(kind, tmp_path
 def test_a_refusal_comes_before_the_fit(kind):
     order, asked = order_study(kind, **OPTIONS[kind]), []
     sites = [rows_of(frame, order.needs) for frame in spoilt("bmi")]
-    course = begin(order.algorithm, order.asked, 3, WILLING)
+    course = begin(order.algorithm, order.asked, 3, WILLING, cohort=Cohort())
     with pytest.raises(Invalid, match="sites_differ"):
         asked.extend(course.run_locally(sites))
     assert course.outcome is None
     accepting = read_cohort(order_study(kind, accept="bmi", **OPTIONS[kind]).cohort)
     whole = begin(order.algorithm, order.asked, 3, WILLING, cohort=accepting).run_locally(sites)
     assert len(asked) + 1 < len([*whole])
+
+
+def test_a_label_that_is_much_larger_at_a_site_is_refused(tmp_path):
+    with pytest.raises(Invalid, match=r"sites_differ.*the label 'days' is much.*--accept days"):
+        warnings_of("train", spoilt("days"), tmp_path, label="days")
 
 
 def test_version_4_only_warns(tmp_path):
@@ -135,7 +146,7 @@ def test_own_files_get_errors_by_person():
 
 def test_own_files_hold_whole_persons_back():
     frames = [visits(site).drop(columns="sbp") for site in range(3)]
-    with pytest.warns(UserWarning, match="constant|interval"):
+    with pytest.warns(UserWarning, match="not clearly better"):
         model = study.train(frames, label="ill", rounds=8, quiet=True)
     assert model.result.metrics.set_index("metric").estimate["auc"] < 0.75
 
@@ -200,3 +211,36 @@ def test_a_private_training_of_own_files_refuses_the_same(tmp_path, frames, acce
     order = order_study("train-private", accept=accept, **options)
     run_checks(order, files, tmp_path, notes.append)
     assert notes
+
+
+@pytest.mark.parametrize(
+    "options", [{"label": "ill"}, {"label": "sbp"}, {"label": "ill", "model": "mlp", "rounds": 1}]
+)
+def test_copies_of_each_row_make_no_interval_narrower(options):
+    """The model learns the same from ten copies, so the persons alone give the right intervals."""
+    kind = "fedavg" if "rounds" in options else "train"
+    order = order_study(
+        kind, **{"model": "linear", "columns": "w", "person": "patient_id"} | options
+    )
+    once = [visits(site, 100)[::10] for site in range(3)]
+    single, copied = (
+        run(order.algorithm, order.asked, frames, rules=WILLING)
+        for frames in (once, [pd.concat([frame] * 10) for frame in once])
+    )
+    assert ("design_effect" in single.facts, copied.facts["design_effect"]) == (False, 10)
+    assert NO_BETTER in copied.warnings
+    right, widened = (frame_of(it, "metrics").set_index("metric") for it in (single, copied))
+    main = ["auc", "accuracy"] if options["label"] == "ill" else ["rmse", "mae"]
+    widths = [(it.conf_high - it.conf_low)[main].tolist() for it in (right, widened)]
+    assert widths[1] == pytest.approx(widths[0], rel=0.15)
+    report = find_kind(kind).load("report").present(order.asked, copied)
+    assert "design effect of 10" in report.methods
+
+
+@pytest.mark.parametrize("hits", [0, 3, 17, 20])
+def test_a_widened_share_is_wilsons_for_fewer_rows(hits):
+    row = (hits / 20, *proportion_confint(10 * hits, 200, method="wilson"))
+    table = ResultTable(("observed", "conf_low", "conf_high"), [row, (0.5, None, None)])
+    wide, hidden = widen_intervals(StudyResult({"any": table}), Decimal(10)).tables["any"].rows
+    assert wide[1:] == pytest.approx(proportion_confint(hits, 20, method="wilson"), abs=1e-5)
+    assert hidden == (0.5, None, None)

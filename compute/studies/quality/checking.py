@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from decimal import Decimal
 from typing import Final
 
 from compute.studies.algorithm import (
@@ -21,10 +22,12 @@ from compute.studies.quality.accepting import (
     refuse_columns,
 )
 from compute.studies.quality.differences import DIFFERENCES, OddSites, compare_columns
+from compute.studies.quality.intervals import find_design_effect, widen_intervals
 from compute.studies.quality.persons import Repeats, find_repeats
 from compute.studies.result import StudyResult, in_quotes, list_names
 from compute.studies.ring import layout_bytes, layout_values
 from compute.studies.rounds.training import RunRounds
+from compute.studies.training.doubts import NO_BETTER, is_no_better
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 
@@ -76,6 +79,10 @@ def with_checks(
         raise Invalid(fault.code, why, *fault.traits, **fault.details) from None
     yield from beside.finish()
     beside.require_accepted()
+    if beside.design_effect > 1:
+        result = widen_intervals(result, beside.design_effect)
+        if is_no_better(result.tables["metrics"]):
+            study.warnings.append(NO_BETTER)
     return replace(result, warnings=[*beside.word(), *result.warnings])
 
 
@@ -116,15 +123,16 @@ class _ChecksBeside:
         study: StudyFacts,
         bytes_max: int,
     ) -> None:
-        self._asking = together(comparing, *([] if checks.person else [find_repeats(study)]))
         self._checks, self._study, self._bytes_max = checks, study, bytes_max
-        self._question: SumQuestion | None = next(self._asking, None)
+        self.design_effect = Decimal(1)
         self.has_begun = False
         self.differences: dict[str, OddSites] = {}
         self.repeats: Repeats | None = None
         self.refusal: Invalid | None = None
         # A column that a training leaves out may differ, so its choice comes first.
         self._awaits_inputs = checks.holds_back and checks.columns is None
+        self._asking = together(comparing, self._check_persons())
+        self._question: SumQuestion | None = next(self._asking, None)
 
     def join(self, question: SumQuestion) -> Asking[list[int]]:
         """Ask a question of the algorithm, with that of the checks if both fit into a message."""
@@ -166,14 +174,20 @@ class _ChecksBeside:
             warnings.append(_word_repeats(self.repeats, self._checks))
         return warnings
 
+    def _check_persons(self) -> Asking[None]:
+        checks, study = self._checks, self._study
+        if not checks.person:
+            self.repeats = yield from find_repeats(study)
+        elif checks.holds_back and study.version > _WARNING_VERSION_MAX:
+            self.design_effect = yield from find_design_effect(checks.person, study)
+
     def _advance(self, total: list[int]) -> None:
         self.has_begun = True
         try:
             self._question = self._asking.send(total)
         except StopIteration as end:
             self._question = None
-            self.differences, *repeats = end.value
-            self.repeats = repeats[0] if repeats else None
+            self.differences, _ = end.value
             self._study.checked.extend(self.word())
 
 

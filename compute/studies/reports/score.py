@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
+from compute.studies.quality.intervals import DESIGN_EFFECT
 from compute.studies.reports.blocks import (
     LinePlot,
     PlotLine,
@@ -67,11 +68,13 @@ def describe_scoring(settings: ScoreSettings, result: StudyResult) -> str:
         methods = methods.replace(_BOUND, _RANK_SUMS)
     if calibration.TABLE in result.tables:
         methods += _CALIBRATIONS[bool(settings.model.classes)]
-    return (
-        "Intervals have 95 % confidence, and take the rows as independent. "
-        + methods
-        + (_FAIRNESS if settings.groups else "")
-    )
+    basis = "Intervals have 95 % confidence, and take the rows as independent. "
+    if effect := result.facts.get(DESIGN_EFFECT):
+        basis = (
+            "Intervals have at least about 95 % confidence. Since persons have several rows, they "
+            f"are widened by a design effect of {effect}, as if each person's rows were equal. "
+        )
+    return basis + methods + (_FAIRNESS if settings.groups else "")
 
 
 def score_blocks(

@@ -40,7 +40,7 @@ from compute.features.document import (
     outputs_of,
 )
 from compute.studies.descriptive.levels import has_fractions, word_fractions
-from compute.studies.result import in_quotes, list_names
+from compute.studies.result import ResultTable, in_quotes, list_names
 from compute.studies.training.leaks import find_leaks
 from p2p_aios.errors import Invalid
 
@@ -170,6 +170,14 @@ def doubt_loss(loss: float, constant: float, rows: int, has_classes: bool) -> It
     margin = math.log(_CLEAR_RATIO) / rows
     if loss >= (constant - margin if has_classes else constant * math.exp(-2 * margin)):
         yield NO_BETTER
+
+
+def is_no_better(metrics: ResultTable) -> bool:
+    """Whether the interval of a study's AUC or R² reaches down to that of a constant."""
+    return any(
+        name in ("auc", "r2") and low is not None and float(low) <= float(chance or 0)
+        for name, _, low, _, chance in metrics.rows
+    )
 
 
 def say_repeats(column: str, is_kept_together: bool) -> str:

@@ -18,7 +18,7 @@ from compute.studies.scoring import assessing, figures
 from compute.studies.scoring import questions as q
 from compute.studies.scoring.attachment import outline_model
 from compute.studies.scoring.cells import add_parts
-from compute.studies.training.doubts import NO_BETTER
+from compute.studies.training.doubts import NO_BETTER, is_no_better
 from compute.studies.training.losses import LOSS_ONE, sum_rounded
 from compute.studies.training.table import CodedTable, FittedModels
 from p2p_aios.errors import require
@@ -62,9 +62,8 @@ def score_held(
         settings, study, rows, mean, columns, source
     )
     warnings += assessing.decision_warnings(settings, pooled, rules.cell_min)
-    for name, _, low, _, chance in tables["metrics"].rows:
-        if name in ("auc", "r2") and low is not None and float(low) <= float(chance or 0):
-            warnings.append(NO_BETTER)
+    if is_no_better(tables["metrics"]):
+        warnings.append(NO_BETTER)
     if assessing.has_lone_group(holders, parts):
         warnings.append(
             "There are no figures for groups: all held-back rows of a group are at one site, "
