@@ -309,6 +309,11 @@ class BlobStore:
                 found += [each for each in page if not self._pins.has_fragments(each)]
         return found[:limit]
 
+    def is_published(self, cid: Cid) -> bool:
+        """Whether the blob is a block of one of the `public_files`."""
+        with self._lock:
+            return not all(map(self._pins.has_fragments, self._pins.owners(cid)))
+
     def remove(self, cid: Cid) -> bool:
         """Delete a blob and its pin. Returns whether the blob existed. Raises as `collect`."""
         with self._lock:

@@ -119,6 +119,10 @@ class Pins:
             found.append(after)
         return found
 
+    def owners(self, cid: Cid) -> list[Cid]:
+        """The objects for which a blob is kept."""
+        return [Cid(row[0]) for row in self._read("SELECT object FROM kept WHERE cid = ?", (cid,))]
+
     def has_fragments(self, owner: Cid) -> bool:
         """Whether the object is encrypted, or will be when its upload is complete."""
         bounds = [fragment_cid(Hash(each * 32)) for each in (b"\x00", b"\xff")]

@@ -4,7 +4,7 @@ from io import BytesIO
 
 import pytest
 
-from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, cid_of, format_cid, version_0_of
+from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, cid_of, format_cid, fragment_cid, version_0_of
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
 from p2p_aios.rpc.transfer.negotiation import ARCHIVE_TYPE, BLOCK_TYPE, FILE_TYPE, choose_type
 from p2p_aios.storage.objects.car import encode_block, encode_header, read_blocks
@@ -14,7 +14,8 @@ from tests.storage.objects.test_unixfs import node
 
 LEAVES = [b"<scr", b"ipt>", b"<scr", b"last"]
 ROOT = node(*map(cid_of, LEAVES), size=4)
-PATH = f"/ipfs/{format_cid(cid_of(ROOT, DAG_PB))}"
+ROOT_CID = cid_of(ROOT, DAG_PB)
+PATH = f"/ipfs/{format_cid(ROOT_CID)}"
 BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 FOREIGN = {"origin": "https://other.invalid"}
 
@@ -136,6 +137,7 @@ async def test_pages_of_other_sites_read_only_this_route_and_only_as_strangers()
     limits = RpcLimits(calls_burst=5, calls_per_s=1)
     async with serving(RpcConfig(port=0, limits=limits)) as served:
         publish(served)
+        await served.backend.keep_blobs(ROOT_CID, [ROOT_CID])
         block = f"{PATH}?format=raw"
         for verb, status in (("OPTIONS", 204), ("GET", 200)):
             answer = await served.http.request(verb, block, headers=FOREIGN)
@@ -147,6 +149,33 @@ async def test_pages_of_other_sites_read_only_this_route_and_only_as_strangers()
         rebound = await served.http.get(block, headers={"host": "other.invalid"})
         assert refusal(rebound) == (403, "host_wrong")
         large = served.backend.blobs.put(bytes(2 << 20))
+        await served.backend.keep_blobs(large, [large])
         await served.http.get(f"/ipfs/{format_cid(large)}?format=raw", headers=FOREIGN)
         assert refusal(await served.http.get(block, headers=FOREIGN)) == (429, "rate_limited")
         assert (await served.http.get(block)).status_code == 200
+
+
+async def test_pages_of_other_sites_read_only_published_files():
+    async with serving() as served:
+        publish(served)
+        backend, leaf = served.backend, cid_of(LEAVES[0])
+        await backend.keep_blobs(ROOT_CID, [ROOT_CID, *map(cid_of, LEAVES)])
+        rows, encrypted = backend.blobs.put(b"rows of a job"), backend.blobs.put(b"an object's map")
+        await backend.keep_blobs(encrypted, [encrypted, fragment_cid(bytes(32))])
+
+        async def read(cid, kind="", verb="GET", headers=FOREIGN):
+            return await served.http.request(
+                verb, f"/ipfs/{format_cid(cid)}{kind}", headers=headers
+            )
+
+        assert (await read(ROOT_CID)).content == b"".join(LEAVES)
+        assert (await read(leaf, "?format=raw")).content == LEAVES[0]
+        for cid in (rows, encrypted, cid_of(b"absent")):
+            for kind in ("", "?format=raw", "?format=car"):
+                assert refusal(await read(cid, kind)) == (403, "origin_wrong")
+                assert (await read(cid, kind, "HEAD")).status_code == 403
+        direct = await read(rows, headers={})
+        assert direct.content == b"rows of a job"
+        assert "access-control-allow-origin" not in direct.headers, "a browser may cache it"
+        await backend.release_object(ROOT_CID)
+        assert refusal(await read(ROOT_CID)) == (403, "origin_wrong")

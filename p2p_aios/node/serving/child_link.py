@@ -26,6 +26,7 @@ from p2p_aios.node.serving.messages import (
     AskAddress,
     AskMetrics,
     AskPeers,
+    AskPublished,
     AskRetention,
     AskStatus,
     CidList,
@@ -172,6 +173,7 @@ class ChildLink:
                     | KeepBlobs()
                     | ReleaseObject()
                     | ListObjects()
+                    | AskPublished()
                     | AskRetention()
                     | AskAddress()
                     | PutTransit()
@@ -228,6 +230,8 @@ class ChildLink:
                     return CidList((owner,) if await self._node.release_object(owner) else ())
                 case ListObjects(after, limit):
                     return CidList(tuple(await self._node.list_objects(after, limit)))
+                case AskPublished(cid):
+                    return CidList((cid,) if await self._node.is_published(cid) else ())
                 case AskRetention(cids):
                     return await self._node.retention(cids)
                 case AskAddress() | PutTransit() | LendTransit():

@@ -127,6 +127,13 @@ class ListObjects:
 
 
 @dataclass(frozen=True, slots=True)
+class AskPublished:
+    """Answered by CidList with the blob, if it belongs to a published file."""
+
+    cid: Cid
+
+
+@dataclass(frozen=True, slots=True)
 class AskRetention:
     cids: AskedCids
 
@@ -178,7 +185,8 @@ Question = Annotated[
     | AskAddress
     | PutTransit
     | LendTransit
-    | FetchItem,
+    | FetchItem
+    | AskPublished,
     Variants(
         {
             1: AskStatus,
@@ -197,6 +205,7 @@ Question = Annotated[
             14: LendTransit,
             15: WithdrawBlob,
             16: FetchItem,
+            17: AskPublished,
         }
     ),
 ]

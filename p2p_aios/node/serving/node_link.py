@@ -21,6 +21,7 @@ from p2p_aios.node.serving.messages import (
     AskAddress,
     AskMetrics,
     AskPeers,
+    AskPublished,
     AskRetention,
     AskStatus,
     CidList,
@@ -125,6 +126,9 @@ class NodeLink:
     async def retention(self, cids: Sequence[Cid]) -> Retention:
         async with self._kept:
             return await self._ask(AskRetention(tuple(cids)), Retention)
+
+    async def is_published(self, cid: Cid) -> bool:
+        return bool(await self._ask_for_cids(AskPublished(cid)))
 
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
         return await self._ask_for_cids(KeepBlobs(owner, tuple(cids)))

@@ -109,6 +109,9 @@ class LocalNode:
     async def retention(self, cids: Sequence[Cid]) -> Retention:
         return await trio.to_thread.run_sync(self._parts.blobs.archivist.retention, cids)
 
+    async def is_published(self, cid: Cid) -> bool:
+        return await trio.to_thread.run_sync(self._parts.blobs.store.is_published, cid)
+
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
         return await self._parts.blobs.keep_for(owner, cids)
 

@@ -187,6 +187,10 @@ class Backend(Protocol):
         """Until when this node keeps these blobs."""
         ...
 
+    async def is_published(self, cid: Cid) -> bool:
+        """Whether the blob is a block of a file that this node keeps for everybody."""
+        ...
+
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
         """Keep the blobs of the object `owner` until it is released. Returns the absent ones."""
         ...

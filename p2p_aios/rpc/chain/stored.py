@@ -250,6 +250,9 @@ class StoredBackend:
     async def retention(self, cids: Sequence[Cid]) -> Retention:
         return await self._node.retention(cids)
 
+    async def is_published(self, cid: Cid) -> bool:
+        return await self._node.is_published(cid)
+
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
         return await self._node.keep_blobs(owner, cids)
 

@@ -3,9 +3,9 @@
 Strangers make the files, and the explorer has the same origin. So every answer is a download, and
 a browser never shows one as a page.
 
-Pages of all sites may read this route. It changes nothing, and whoever knows a CID may have its
-block. They have the limits of strangers, also on the node's own machine: see
-`AccessControl.identify`.
+Pages of other sites may read the files that the node has published, and no other blob: a browser
+reaches nodes that the page's author cannot. They have the limits of strangers, also on the node's
+own machine: see `AccessControl.identify`.
 
 Source: Trustless Gateway Specification and Path Gateway Specification (specs.ipfs.tech).
 """
@@ -22,7 +22,7 @@ from starlette.responses import Response
 
 from p2p_aios.codec.cid import format_cid, parse_cid, version_0_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.rpc.http.access import AccessControl, caller_of
+from p2p_aios.rpc.http.access import AccessControl, caller_of, is_cross_site
 from p2p_aios.rpc.http.bodies import refuse
 from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods.blob import outdone
@@ -54,12 +54,15 @@ NAME_CHARS_MAX: Final = 255
 _PROBE_BYTES: Final = b"\x01\x55\x00\x00"
 _SUFFIXES: Final = {BLOCK_TYPE: ".bin", ARCHIVE_TYPE: ".car", FILE_TYPE: ""}
 _ALWAYS: Final = {
-    "access-control-allow-origin": "*",
-    "access-control-expose-headers": "Content-Disposition, Content-Range, Etag",
     "content-security-policy": "default-src 'none'; sandbox allow-downloads",
     "x-content-type-options": "nosniff",
-    "vary": "Accept",
+    "vary": "Accept, Origin",
 }
+_FOR_PAGES: Final = {
+    "access-control-allow-origin": "*",
+    "access-control-expose-headers": "Content-Disposition, Content-Range, Etag",
+}
+"""Only for a request that names its origin. Else a page could take any blob from the cache."""
 _PREFLIGHT: Final = {
     "access-control-allow-methods": "GET, HEAD",
     "access-control-allow-headers": "Accept, Cache-Control, Range",
@@ -80,14 +83,14 @@ class IpfsGateway:
         try:
             self._access.charge(caller_of(request), 1)
             if request.method == "OPTIONS":
-                return Response(None, 204, _ALWAYS | _PREFLIGHT)
+                return Response(None, 204, _ALWAYS | _FOR_PAGES | _PREFLIGHT)
             kind = choose_type(request.query_params, _accepted(request))
             answer = await self._answer(request, kind)
             answer.headers.setdefault("content-type", kind)
             answer.headers["content-disposition"] = _disposition(request, _SUFFIXES[kind])
         except (Invalid, Unavailable) as fault:
             answer = refuse(fault)
-        answer.headers.update(_ALWAYS)
+        answer.headers.update(_ALWAYS | (_FOR_PAGES if is_cross_site(request.headers) else {}))
         return answer
 
     async def _answer(self, request: Request, kind: str) -> Response:
@@ -99,6 +102,10 @@ class IpfsGateway:
             raise Invalid("path_unsupported", "this node follows no paths: name the file's own CID")
         if cid is None:
             return _answer_probe(request, kind)
+        if is_cross_site(request.headers) and not await self._service.backend.is_published(cid):
+            raise Invalid(
+                "origin_wrong", "pages of other sites read only what `aios storage publish` keeps"
+            )
         is_local = "only-if-cached" in request.headers.get("cache-control", "").lower()
         if is_local and not await self._service.backend.has_blob(cid):
             raise Unavailable("blob_not_cached", "this node itself does not have the block")
