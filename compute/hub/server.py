@@ -25,7 +25,7 @@ from compute.hub.protocols import a2a, completions, mcp, native, rerank, respons
 from compute.hub.protocols.http import BODY_BYTES_MAX, refuse_route
 from compute.hub.replicas import open_replica
 from compute.hub.served import ServedModel
-from compute.hub.strangers import warn_of_strangers
+from compute.hub.strangers import find_opening, refuse_strangers, watch_privacy
 from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.rpc.api import AccessControl, RpcConfig, RpcLimits, host_name, listen, serve_app
@@ -70,9 +70,14 @@ class HubSettings:
         is_open = not is_loopback(self.host)
         is_known = self.url is not None and not is_loopback(host_name(self.url.split("/")[2]))
         if is_open and self.tls is None:
-            why = "needs TLS: give --tls-cert, or listen on 127.0.0.1 behind a proxy that has it"
+            why = (
+                "needs TLS: give --tls-cert, as from `aios node certificate NAME`, or listen on "
+                "127.0.0.1 behind a proxy that has it"
+            )
         elif (is_open or is_known) and not (self.keys or self.is_public):
             why = "needs --api-keys, or --public if everybody may call it"
+        elif is_known and self.keys and not str(self.url).lower().startswith("https://"):
+            why = "would get its API keys unencrypted: give --url with https://"
         elif self.url is None and _is_wildcard(self.host):
             why = "must tell them where it is: give --url"
         else:
@@ -90,17 +95,21 @@ async def serve_hub(
 ) -> None:
     """Serve until cancelled, or until the standard input ends. The start value is the URL.
 
-    Agents of the chain need `client`, and paid ones `home` for their vouchers. If the network of
-    `client` is private and callers need no key, it logs a warning.
+    Agents of the chain need `client`, and paid ones `home` for their vouchers.
 
     Raises Invalid(`agent_ambiguous`), Unavailable(`port_unavailable`), and as `HubSettings.check`,
-    `check_draft`, `Engine`, `open_toolboxes` and `keeping_vouchers`.
+    `refuse_strangers`, `check_draft`, `Engine`, `open_toolboxes` and `keeping_vouchers`.
     """
     settings.check()
     if len({agent.name for agent in agents}) < len(agents):
         raise Invalid("agent_ambiguous", "two of the agents have the same name")
     if settings.draft is not None:
         _check_draft(settings.draft, agents)
+    opening = find_opening(bool(settings.keys), settings.is_public, settings.origins)
+    if not any(agent.served.manifest or agent.entry for agent in agents):
+        opening = None  # Nothing of them comes from a network.
+    if client is not None and opening is not None:
+        await refuse_strangers(client, opening)
     config = RpcConfig(settings.host, settings.port, limits=_LIMITS)
     async with AsyncExitStack() as stack:
         listeners = [] if settings.is_stdio else await listen(config)
@@ -126,8 +135,8 @@ async def serve_hub(
             await mcp.serve_stdio(hub)
             nursery.cancel_scope.cancel()
             return
-        if client is not None and not hub.access.needs_key:
-            nursery.start_soon(warn_of_strangers, client, settings.is_public, settings.origins)
+        if client is not None and opening is not None:
+            nursery.start_soon(watch_privacy, client, opening)
         protocols = native, completions, responses, rerank, a2a
         routes = [route for own in protocols for route in own.routes(hub)]
         routes.append(await stack.enter_async_context(mcp.open_route(hub)))

@@ -1,54 +1,57 @@
-"""Warns the operator of a hub on a private network if callers need no key.
+"""Keeps a hub of a private network from answering strangers.
 
 A hub does not check membership, and its answers carry the records of the chain that prove them.
 """
 
-import logging
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
+from urllib.parse import urlsplit
 
 import trio
 
+from compute.hub.access import parse_origin
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
 
-TRIES_MAX: Final = 10
+ANSWER_S_MAX: Final = 15.0
 PAUSE_S: Final = 30.0
-"""A hub may start before its node."""
-
-log = logging.getLogger(__name__)
+"""A hub may start before its node, and a network may become private."""
 
 
-async def warn_of_strangers(client: Client, is_public: bool, origins: Sequence[str]) -> None:
-    """For a hub that answers callers without a key. origins: of the pages that may call it."""
+def find_opening(has_keys: bool, is_public: bool, origins: Sequence[str]) -> str | None:
+    """The option that lets in callers without a key from beyond this machine, if there is one."""
     if is_public:
-        opening, remedy = "--public lets strangers in", "give --api-keys, and leave out --public"
-    else:
-        pages = f", as do pages of {', '.join(origins)}" if origins else ""
-        opening = f"without --api-keys, every user of this machine and of a proxy gets in{pages}"
-        remedy = "give --api-keys"
-    for _ in range(TRIES_MAX):
-        with suppress(Unavailable):
-            if closure := await _describe_closure(client):
-                log.warning(
-                    "%s, but the hub checks no membership: %s. They get the answers of its models, "
-                    "and the records of the chain that prove them. To keep them out, %s",
-                    closure,
-                    opening,
-                    remedy,
-                )
-            return
+        return "--public"
+    hosts = (urlsplit(parse_origin(origin)).hostname or "" for origin in origins)
+    return None if has_keys or all(map(is_loopback, hosts)) else "--allow-origin"
+
+
+async def refuse_strangers(client: Client, opening: str) -> None:
+    """Raises Invalid(`hub_exposed`) if the node says that its network is private."""
+    with trio.move_on_after(ANSWER_S_MAX):
+        if await _is_private(client):
+            remedy = "give --api-keys" + (", and leave it out" if opening == "--public" else "")
+            raise Invalid(
+                "hub_exposed",
+                f"the network is private, and {opening} would give strangers the answers of its "
+                f"models, with the records of the chain that prove them; {remedy}",
+            )
+
+
+async def watch_privacy(client: Client, opening: str) -> None:
+    """Run until cancelled. Raises as `refuse_strangers`."""
+    while True:
         await trio.sleep(PAUSE_S)
+        await refuse_strangers(client, opening)
 
 
-async def _describe_closure(client: Client) -> str | None:
-    """None if the network is open. A private one tells a client without a member's key nothing."""
+async def _is_private(client: Client) -> bool:
+    """A private network tells a client without a member's key nothing."""
     try:
         await client.chain()
-        members = await client.read(list_members, NoParameters())
-    except Invalid:
-        return "the node lets no stranger read the network"
-    return "the network is private" if members.is_private else None
+        return (await client.read(list_members, NoParameters())).is_private
+    except (Invalid, Unavailable) as fault:
+        return fault.code in ("members_only", "member_removed", "sign_in_not_member")

@@ -224,6 +224,7 @@ def write_certificate(certificate, key):
         ({"host": "192.0.2.1", "keys": {"a": None}}, "--tls-cert"),
         ({"host": "192.0.2.1", "tls": True}, "--api-keys"),
         ({"url": "https://hub.example"}, "--api-keys"),
+        ({"url": "http://hub.example", "keys": {"a": None}}, "https://"),
         ({"host": "::", "tls": True, "is_public": True}, "--url"),
     ],
 )

@@ -1,18 +1,18 @@
-"""A hub on a private network says when callers need no key, and serves them all the same."""
+"""A hub on a private network answers nobody beyond its machine without a key."""
 
 import os
-import subprocess
 import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from functools import partial
 
 import httpx
 import pytest
 import trio
 
-from compute.hub import server, strangers
+from compute.hub import strangers
 from compute.hub.access import ApiKey
+from compute.hub.server import HubSettings, serve_hub
+from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.system.children import python_command
@@ -41,63 +41,68 @@ async def open_client(*, is_private=True):
 
 
 @pytest.fixture
-def warnings_of(models, caplog, monkeypatch):
+def status_of(models):
     async def serve(client, **settings):
-        running = []
-
-        async def warn(*arguments):
-            running.append(done := trio.Event())
-            await strangers.warn_of_strangers(*arguments)
-            done.set()
-
-        monkeypatch.setattr(server, "warn_of_strangers", warn)
         async with (
             open_hub(agents_of(models, "plans"), client, **settings) as url,
             httpx.AsyncClient(trust_env=False) as http,
         ):
-            status = (await http.get(f"{url}/v1/models")).status_code
-            for done in running:
-                await done.wait()
-        return status, [it.getMessage() for it in caplog.records if it.name == strangers.__name__]
+            return (await http.get(f"{url}/v1/models")).status_code
 
     return serve
 
 
 @pytest.mark.parametrize(
-    ("settings", "words"),
+    ("settings", "option"),
     [
-        ({"is_public": True}, "--public lets strangers in"),
-        ({"is_public": True, "keys": KEYS}, "--public lets strangers in"),
-        ({}, "every user of this machine and of a proxy"),
-        ({"origins": ("https://shop.example",)}, "pages of https://shop.example"),
+        ({"is_public": True}, "--public"),
+        ({"is_public": True, "keys": KEYS}, "--public"),
+        ({"origins": ("https://shop.example",)}, "--allow-origin"),
     ],
 )
-async def test_each_way_in_without_a_key_is_named(warnings_of, settings, words):
+async def test_each_way_in_without_a_key_is_refused(models, settings, option):
     async with open_client() as client:
-        status, (warning,) = await warnings_of(client, **settings)
-    assert status == 200
-    assert warning.startswith("the network is private")
-    assert words in warning
+        with pytest.raises(Invalid, match=f"hub_exposed.*private, and {option}.*--api-keys"):
+            await serve_hub(agents_of(models, "plans"), HubSettings(port=0, **settings), client)
 
 
 @pytest.mark.slow
-async def test_the_command_warns_of_a_folder_too_and_needs_no_key_for_that(folder, tmp_path):
-    async with open_node() as url, trio.open_nursery() as nursery:
+async def test_the_command_refuses_a_folder_too_and_needs_no_key_for_that(folder, tmp_path):
+    async with open_node() as url:
         words = ("agent", "serve", str(folder), "--public", "--listen", "127.0.0.1:0", "--rpc", url)
-        run = partial(trio.run_process, python_command("p2p_aios.cli.main", *words), check=False)
-        home = {**os.environ, "AIOS_HOME": str(tmp_path)}
-        hub, told = await nursery.start(partial(run, env=home, stderr=subprocess.PIPE)), b""
-        with trio.fail_after(100):
-            async for piece in hub.stderr:
-                if b"--public lets strangers in" in (told := told + piece):
-                    break
-        assert b"--public lets strangers in" in told
-        assert hub.poll() is None
-        nursery.cancel_scope.cancel()
+        with trio.fail_after(200):
+            ended = await trio.run_process(
+                python_command("p2p_aios.cli.main", *words),
+                check=False,
+                env={**os.environ, "AIOS_HOME": str(tmp_path)},
+                capture_stderr=True,
+            )
+    assert ended.returncode == 1
+    assert b"[hub_exposed]" in ended.stderr
 
 
-async def test_keys_or_an_open_network_need_no_warning(warnings_of):
+async def test_a_running_hub_stops_when_it_learns_that_the_network_is_private(models, monkeypatch):
+    monkeypatch.setattr(strangers, "PAUSE_S", 0.01)
+    async with open_client(is_private=False) as client, open_client() as private:
+        settings = HubSettings(port=0, is_public=True)
+
+        async def serve():
+            async with trio.open_nursery() as nursery:
+                await nursery.start(serve_hub, agents_of(models, "plans"), settings, client)
+                monkeypatch.setattr(client, "read", private.read)
+
+        with (
+            trio.fail_after(100),
+            pytest.RaisesGroup(
+                pytest.RaisesExc(Invalid, match="hub_exposed"), flatten_subgroups=True
+            ),
+        ):
+            await serve()
+
+
+async def test_keys_this_machine_and_an_open_network_are_served(status_of):
     async with open_client() as client:
-        assert await warnings_of(client, keys=KEYS) == (401, [])
+        assert await status_of(client, keys=KEYS, origins=("https://shop.example",)) == 401
+        assert await status_of(client, origins=("http://localhost:5173",)) == 200
     async with open_client(is_private=False) as client:
-        assert await warnings_of(client, is_public=True) == (200, [])
+        assert await status_of(client, is_public=True) == 200
