@@ -46,6 +46,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.outbound import blame_proxy, httpx_options
+from p2p_aios.system.tls import require_encryption
 from p2p_aios.types.answers import Skill
 
 CONNECT_S_MAX: Final = 10
@@ -98,9 +99,11 @@ class HubClient:
         """depth: for a hub whose agent asks: through how many agents the question has come.
         bytes_max: of an answer.
 
-        Raises Invalid: `url_malformed`, `token_malformed`; and as `httpx_options`.
+        Raises Invalid: `url_malformed`, `token_malformed`, `tls_required`; and as `httpx_options`.
         """
         self.url = parse_url(url).removesuffix("/v1")
+        if api_key:
+            require_encryption(self.url, "the API key")
         self._bytes_max = bytes_max
         bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
         self._http = httpx2.AsyncClient(

@@ -29,7 +29,7 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, parse
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.proxies import find_proxy
 from p2p_aios.system.terminal import warn
-from p2p_aios.system.tls import client_context
+from p2p_aios.system.tls import client_context, require_encryption
 
 HEADERS_MAX: Final = 2000
 """Headers that Bitcoin Core gives at once."""
@@ -205,7 +205,11 @@ def send(http: httpx2.Client, method: str, url: str, **content: Any) -> httpx2.R
 
 
 def call(http: httpx2.Client, url: str, cookie: Path, method: str, *params: Any) -> Any:
-    """The result of a call of the RPC. Raises Invalid(`bitcoin_core_refused`), and as `send`."""
+    """The result of a call of the RPC.
+
+    Raises Invalid: `bitcoin_core_refused`, `tls_required`; and as `send`.
+    """
+    require_encryption(url, "the cookie of Bitcoin Core")
     request = {"method": method, "params": params}
     response = send(http, "POST", url, json=request, headers=_authorization(cookie))
     if response.status_code != httpx2.codes.OK:

@@ -34,6 +34,14 @@ def parse_url(text: str) -> str:
     return text.rstrip("/")
 
 
+def complete_url(text: str) -> str:
+    """As `parse_url`, but `host:port` is enough. Beyond loopback, that stands for https."""
+    if "://" in text:
+        return parse_url(text)
+    is_local = is_loopback(urlsplit(parse_url(f"http://{text}")).hostname or "")
+    return parse_url(f"http://{text}" if is_local else f"https://{text}")
+
+
 def format_url(host: str, port: int, *, is_secure: bool = False) -> str:
     """The URL of a server. An IPv6 address is put in brackets."""
     scheme = "https" if is_secure else "http"

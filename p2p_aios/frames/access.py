@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from p2p_aios.codec.url import parse_url
+from p2p_aios.codec.url import complete_url
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid
@@ -83,4 +83,4 @@ def require_home() -> Path:
 
 def _parse_urls(named: str | Sequence[str]) -> list[str]:
     places = filter(None, [named] if isinstance(named, str) else named)
-    return [parse_url(place if "://" in place else f"http://{place}") for place in places]
+    return [complete_url(place) for place in places]

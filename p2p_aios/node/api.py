@@ -5,7 +5,7 @@ from p2p_aios.node.backup.contents import BackupContents
 from p2p_aios.node.backup.reading import restore_backup
 from p2p_aios.node.backup.writing import write_backup
 from p2p_aios.node.certificate import write_certificate
-from p2p_aios.node.config import load_config
+from p2p_aios.node.config import RpcSection, load_config
 from p2p_aios.node.folder import CONFIG_FILE, GENESIS_FILE, NodeFolder, write_node_folder
 from p2p_aios.node.founder_folder import join_founders, save_founder, write_founder_folder
 from p2p_aios.node.founding import (

@@ -68,6 +68,7 @@ from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import URLS_MAX, RpcLimits
+from p2p_aios.system.addresses import resolve_host
 from p2p_aios.system.paths import expand_home, with_folders
 from p2p_aios.types.batch_api import API_KEYS_MAX, KEY_NAME_BYTES_MAX
 from p2p_aios.types.brought import BroughtMib
@@ -132,7 +133,7 @@ class RpcSection:
     docs/reference/benchmarks.md. The node makes it from the chain, so this can always change."""
     limits: RpcLimits = field(default_factory=RpcLimits)
     tls_certificate: Path | None = None
-    """PEM file with the certificate and its chain. With it, other machines must speak TLS."""
+    """PEM file with the certificate and its chain. Needed if other machines can connect."""
     tls_key: Path | None = None
     """PEM file with the key of the certificate, unless that file contains it."""
     urls: tuple[str, ...] = ()
@@ -159,7 +160,8 @@ class RpcSection:
     def local_url(self) -> str:
         """Where programs on its own machine reach it. They need no TLS."""
         host, port = self.address
-        return format_url({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port)
+        loopback = {"0.0.0.0": "127.0.0.1", "::": "::1", "localhost": "localhost"}
+        return format_url(loopback.get(host) or resolve_host(host), port)
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,7 @@ peers = {peers}             # multiaddresses of other nodes
 [rpc]
 listen = {rpc_listen}
 {token}      # needed if other machines can connect
-{tls_certificate}    # with it, other machines must speak TLS
+{tls_certificate}    # the same: they must speak TLS
 {tls_key}    # key of the certificate
 {urls}    # under which clients sign in, if a proxy stands in front
 # history = true                    # whether the node keeps the histories of accounts
@@ -160,8 +160,8 @@ class NodeFolder:
     """Of the keys. None: they are not encrypted."""
     passphrase_file: Path | None = None
     """Where the node finds the passphrase."""
-    self_signed: str | None = None
-    """Host name or IP address for which a new certificate is made."""
+    self_signed: tuple[str, ...] = ()
+    """Host names and IP addresses for which a new certificate is made."""
     is_private: bool = False
     rpc_url: str = ""
     """Where clients on other machines reach it."""
@@ -218,7 +218,7 @@ def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
     )
     config = wanted.folder / CONFIG_FILE
     told = {"config": str(config)} | ({"rpc_token": f"see {config}"} if token else {})
-    if wanted.self_signed is not None:
+    if wanted.self_signed:
         told["tls_certificate"] = str(wanted.folder / CERTIFICATE_FILE)
     with attempting("folder_unwritable", f"write {wanted.folder}"):
         try:
@@ -277,7 +277,7 @@ def render_config(wanted: NodeFolder, token: str | None = None) -> str:
         if wanted.is_proxied
         else None,
     }
-    if wanted.self_signed is not None:
+    if wanted.self_signed:
         chosen |= {"tls_certificate": CERTIFICATE_FILE, "tls_key": CERTIFICATE_KEY_FILE}
     lines = {
         name: f"# {name} = {_toml(_EXAMPLES[name])}"
@@ -311,9 +311,9 @@ def _toml(value: object) -> str:
 
 def _prepare_certificate(wanted: NodeFolder) -> None:
     """Check the certificate that the user has, or make one. Raises as `read_certificate`."""
-    if wanted.self_signed is not None:
+    if wanted.self_signed:
         files = wanted.folder / CERTIFICATE_FILE, wanted.folder / CERTIFICATE_KEY_FILE
-        write_certificate([wanted.self_signed], *files)
+        write_certificate(wanted.self_signed, *files)
     elif wanted.tls_certificate is not None:
         read_certificate(wanted.tls_certificate, wanted.tls_key)
     elif wanted.tls_key is not None:

@@ -22,6 +22,7 @@ from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.sdk.failover import TRIES, hint_s
 from p2p_aios.sdk.outbound import open_stream
 from p2p_aios.sdk.transport import ANSWER_S_MAX, SCHEMA_QUERY, fault_of
+from p2p_aios.system.tls import require_encryption
 
 CONNECT_S_MAX: Final = 5
 DISCONNECT_S_MAX: Final = 2
@@ -135,8 +136,10 @@ async def open_socket(
     """Connect to the node whose HTTP address is `url`. tls: by default as `read_authorities`.
 
     Raises Unavailable(`node_unreachable`), also if TLS fails: only a call says why. Raises
-    the error with which the node refuses, and as `open_stream`.
+    the error with which the node refuses, and as `open_stream` and `require_encryption`.
     """
+    if token:
+        require_encryption(url, "the token of the node")
     try:
         with trio.move_on_after(CONNECT_S_MAX) as patience:
             async with _connect(url, token, tls) as socket:

@@ -23,6 +23,7 @@ from p2p_aios.sdk.outbound import open_pool
 from p2p_aios.sdk.pieces import gather_pieces, join_pieces, require_size, split_buffer, split_file
 from p2p_aios.system.proxies import find_proxy
 from p2p_aios.system.shortcuts import find_shortcut
+from p2p_aios.system.tls import require_encryption
 from p2p_aios.types.sign_in import members_only
 from p2p_aios.types.transit import PULL_S_MAX
 
@@ -60,8 +61,10 @@ class Transport:
     def __init__(
         self, url: str, token: str | None = None, access: ClientAccess | None = None
     ) -> None:
-        """Raises Invalid: `token_malformed`, `ca_file_unusable`, `proxy_malformed`."""
+        """Raises Invalid: `token_malformed`, `ca_file_unusable`; and as `require_encryption`."""
         access = access or ClientAccess()
+        if token:
+            require_encryption(url, "the token of the node")
         token = check_token(token, "the token of the node") if token else None
         self.credentials = Credentials(url, token, access, self._exchange_sign_in)
         self.tls = read_authorities(access.ca_file) if url.lower().startswith("https") else None
@@ -280,6 +283,8 @@ class Transport:
         return _parse(answer) if status == 200 else _result(_parse(answer))
 
     async def _exchange_sign_in(self, request: Any) -> Any:
+        if request is not None:
+            require_encryption(self._url, "your sign-in")
         verb, body = ("GET", None) if request is None else ("POST", json.dumps(request).encode())
         headers = {"content-type": "application/json"}
         (status, _), answer = await self._send(verb, "/sign-in", body, headers, SIGN_IN_BYTES_MAX)

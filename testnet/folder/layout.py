@@ -249,11 +249,13 @@ def page_of(plan: Plan) -> str:
 
 
 def variables(layout: Layout, plan: Plan) -> dict[str, str]:
-    """Environment variables for `aios`: this testnet's first node with its token, alice's wallet,
-    and the options that `aios worker join` needs."""
+    """Environment variables for `aios`: this testnet's first node with its token and certificate,
+    alice's wallet, and the options that `aios worker join` needs."""
     found = {"AIOS_RPC": plan.nodes[0].url, "AIOS_KEY": str(layout.wallet("alice"))}
     if (token := read_token(layout, plan)) is not None:
         found["AIOS_TOKEN"] = token
+    if (certificate := _read_rpc_setting(layout, plan, "tls_certificate")) is not None:
+        found["AIOS_CA_FILE"] = str(layout.node(plan.nodes[0].name) / certificate)
     if plan.ray is not None:
         found["AIOS_RAY_ADDRESS"] = plan.ray.address
         found["AIOS_RAY_TOKEN_FILE"] = str(layout.ray_token)
@@ -262,13 +264,17 @@ def variables(layout: Layout, plan: Plan) -> dict[str, str]:
 
 def read_token(layout: Layout, plan: Plan) -> str | None:
     """`rpc.token` of the first node. None if it has none, or if this user cannot read it."""
+    return _read_rpc_setting(layout, plan, "token")
+
+
+def _read_rpc_setting(layout: Layout, plan: Plan, key: str) -> str | None:
     try:
         config = read_toml(layout.node(plan.nodes[0].name) / "config.toml", PLAN_BYTES_MAX)
     except FileMissing, FileUnreadable, FileMalformed:
         return None
     match config:
-        case {"rpc": {"token": str(token)}}:
-            return token
+        case {"rpc": dict(section)} if isinstance(section.get(key), str):
+            return str(section[key])
     return None
 
 

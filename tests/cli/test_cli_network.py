@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from p2p_aios.cli.node import creating
 from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.worker.options import ChainOptions
 from p2p_aios.crypto.keys import format_address
@@ -19,6 +20,8 @@ from p2p_aios.ledger.chapters import CLOSED_EDITIONS
 from p2p_aios.node.config import load_config
 from p2p_aios.node.founding import encode_document
 from p2p_aios.node.identity import load_genesis, load_identity
+from p2p_aios.node.serving.settings import rpc_config_of
+from p2p_aios.rpc.http.listening import check_exposure
 from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.sdk import trust_genesis
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
@@ -121,6 +124,7 @@ def test_an_entry_from_the_far_future_is_not_assembled(run):
         (("--listen", "9645"), "address_malformed"),
         (("--tls-certificate", "passphrase"), "certificate_unusable"),
         (("--tls-key", "passphrase"), "certificate_unusable"),
+        (("--rpc-url", "http://a.test"), "tls_required"),
         (("--encrypt",), "passphrase_required"),
     ],
 )
@@ -149,6 +153,25 @@ def test_init_leaves_nothing_to_edit(run):
     assert config.rpc.token not in ran.out + ran.err
     assert Path("n/node.toml").stat().st_mode & 0o777 == 0o600
     assert load_config(Path("a/node.toml")).rpc.token is None
+
+
+@pytest.mark.parametrize(
+    ("options", "names"),
+    [
+        ("--rpc-listen 0.0.0.0:8645 --announce node.test", ["node.test"]),
+        ("--rpc-listen 0.0.0.0:8645", ["127.0.0.1", "192.0.2.9"]),
+        ("--rpc-listen 192.0.2.1:8645 --rpc-url https://a.test/rpc", ["192.0.2.1", "a.test"]),
+    ],
+)
+def test_an_rpc_beyond_loopback_gets_a_certificate(run, monkeypatch, options, names):
+    monkeypatch.setattr(creating, "list_addresses", lambda: ["127.0.0.1", "192.0.2.9"])
+    Path("genesis.json").write_bytes(encode_document(world.GENESIS))
+    ran = run("node", "init", "n", "--genesis", "genesis.json", *options.split())
+    assert "rpc.crt" in ran.out
+    config = load_config(Path("n/node.toml"))
+    check_exposure(rpc_config_of(config))
+    made = ServerCertificate(config.rpc.tls_certificate, config.rpc.tls_key)
+    assert all(map(made.has_name, names))
 
 
 def test_keys_with_a_passphrase(run, monkeypatch, tmp_path):

@@ -70,7 +70,7 @@ def test_a_profile_names_node_and_key(
 
 
 def test_a_token_is_shown_to_its_own_node_only(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    write_profile(home, "a", Profile("http://a:1", None, "secret"), is_default=True)
+    write_profile(home, "a", Profile("https://a:1", None, "secret"), is_default=True)
     assert open_session(None, False, "").token == "secret"
     assert open_session("a:1", False, "").token == "secret"
     assert open_session("http://b:1", False, "").token is None

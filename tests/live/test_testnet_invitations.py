@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2p_aios.cli.testnet import commands
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import Invalid
 from p2p_aios.node.config import load_config
@@ -63,7 +64,7 @@ def test_of_guests_who_race_for_an_invitation_one_gets_the_coins(tmp_path, monke
     assert (tmp_path / ".testnet/genesis.json").read_bytes() == genesis
 
 
-def test_a_host_keeps_its_certificate_and_the_node_gets_a_token(tmp_path: Path) -> None:
+def test_a_host_keeps_its_certificate_and_the_node_gets_a_token(tmp_path, monkeypatch, capsys):
     layout = layout_at(tmp_path)
     plan, file = create(layout, Wish(1, has_ray=False)), layout.node("node-0") / "config.toml"
     assert load_config(file).rpc.token is None
@@ -79,6 +80,10 @@ def test_a_host_keeps_its_certificate_and_the_node_gets_a_token(tmp_path: Path) 
     set_host(layout, plan, "192.0.2.2")
     assert find_open_rpc(layout, plan).certificate.read_bytes() == certificate
     assert load_config(file).rpc.token == token
+    for given, expected in (("", str(opened.certificate)), ("proxy.crt", "proxy.crt")):
+        monkeypatch.setenv("AIOS_CA_FILE", given)
+        commands.env(tmp_path)
+        assert f"export AIOS_CA_FILE={expected}\n" in capsys.readouterr().out
 
 
 def test_samples_replace_no_file_of_the_user(tmp_path: Path) -> None:

@@ -157,3 +157,8 @@ async def test_a_hello_that_ends_with_the_idle_time_harms_nobody(tmp_path, monke
         monkeypatch.undo()
         async with Client(served.url, ca_file=config.tls_certificate) as client:
             assert (await client.status()).height == 0
+
+
+async def test_beyond_loopback_it_does_not_listen_without_a_certificate():
+    with pytest.raises(Invalid, match=r"tls_required.*aios node certificate"):
+        await open_listeners(replace(public(), host="0.0.0.0"))

@@ -13,7 +13,7 @@ from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.session import current
-from p2p_aios.codec.url import parse_url
+from p2p_aios.codec.url import complete_url
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.pretrained import GGUF_TYPE, HUB_PART
@@ -32,8 +32,7 @@ AgentArgument = Annotated[
 
 
 def hub_option(help: str, envvar: str | None = "AIOS_HUB") -> Any:
-    parser = checked(lambda text: parse_url(text if "://" in text else f"http://{text}"))
-    return typer.Option(parser=parser, envvar=envvar, metavar="URL", help=help)
+    return typer.Option(parser=checked(complete_url), envvar=envvar, metavar="URL", help=help)
 
 
 def ask_hub[Result](url: str, call: Callable[["HubClient"], Awaitable[Result]]) -> Result:

@@ -55,7 +55,7 @@ def genesis(
     whole genesis is equal.
 
     \b
-    aios node genesis --rpc http://192.0.2.1:8645 --out genesis.json
+    aios node genesis --rpc https://192.0.2.1:8645 --out genesis.json
     """
     chain_id, found = ask(lambda client: client.chain())
     text = schema.to_json(found)
@@ -76,7 +76,7 @@ def checkpoint(
     the chain was too long ago. A new node can begin with it, and skip all earlier blocks.
 
     \b
-    aios node checkpoint --rpc http://192.0.2.1:8645 --out checkpoint.json
+    aios node checkpoint --rpc https://192.0.2.1:8645 --out checkpoint.json
     """
     trusted = ask(lambda client: client.checkpoint())
     is_member = current().saved.chain == trusted.chain_id.hex()

@@ -1,12 +1,16 @@
 """`aios node init`, and the options of all commands that create the folder of a node."""
 
+import socket
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
+from urllib.parse import urlsplit
 
 import typer
 
+from p2p_aios.cli.node.certificate import parse_name
 from p2p_aios.cli.shell.arguments import (
     ConfigOption,
     KeyOption,
@@ -19,6 +23,8 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import format_url, is_loopback, parse_listen, parse_url
 from p2p_aios.errors import Invalid
+from p2p_aios.system.addresses import list_addresses
+from p2p_aios.system.tls import require_encryption
 
 if TYPE_CHECKING:
     from p2p_aios.node.api import NodeFolder
@@ -41,8 +47,8 @@ class NodeOptions:
     rpc_listen: Annotated[
         str | None,
         _rpc(
-            help="host:port for clients. For other machines, a random token is written. Default: "
-            "127.0.0.1:8645; in a private network with --announce, all interfaces."
+            help="host:port for clients. For other machines, a token and a certificate are made. "
+            "Default: 127.0.0.1:8645; in a private network with --announce, all interfaces."
         ),
     ] = None
     rpc_url: Annotated[
@@ -55,14 +61,17 @@ class NodeOptions:
     ] = None
     tls_certificate: Annotated[
         Path | None,
-        _rpc(metavar="FILE", help="PEM file: other machines must then speak TLS."),
+        _rpc(metavar="FILE", help="Your own certificate for TLS, as a PEM file."),
     ] = None
     tls_key: Annotated[
         Path | None, _rpc(metavar="FILE", help="PEM file with the key of the certificate.")
     ] = None
     is_self_signed: Annotated[
         bool,
-        _rpc("--tls-self-signed", help="Make a certificate for the host of --announce."),
+        _rpc(
+            "--tls-self-signed",
+            help="Make a certificate even for an RPC on loopback.",
+        ),
     ] = False
     keep_history_days: Annotated[
         float | None,
@@ -93,7 +102,7 @@ class NodeOptions:
     ) -> "NodeFolder":
         """The folder of a validator without peers. Asks for the passphrase if one is wanted.
 
-        Raises as `expand_address` and `new_passphrase`.
+        Raises as `expand_address`, `require_encryption` and `new_passphrase`.
         """
         from p2p_aios.cli.shell.bases import allowed_bases
         from p2p_aios.network.scopes import split_address
@@ -108,6 +117,8 @@ class NodeOptions:
         certified = split_address(reached) if reached and self.is_self_signed else None
         if self.is_self_signed and (certified is None or self.tls_certificate or self.tls_key):
             raise typer.BadParameter("--tls-self-signed needs --announce, and no other certificate")
+        if self.rpc_url:
+            require_encryption(parse_url(self.rpc_url), "the sign-ins of clients")
         file, passphrase = self.passphrase_file, None
         if self.encrypt or file is not None:
             passphrase = new_passphrase(f"the keys in {folder}", file, no_passphrase=False)
@@ -126,15 +137,17 @@ class NodeOptions:
             keep_history_days=self.keep_history_days,
             passphrase=passphrase,
             passphrase_file=file if is_lasting else None,
-            self_signed=certified.host if certified else None,
+            self_signed=(certified.host,) if certified else (),
             is_private=is_private,
             rpc_url=parse_url(self.rpc_url) if self.rpc_url else "",
             is_proxied=bool(self.rpc_url),
             rpc_certificate=self.rpc_certificate or self.tls_certificate,
             bases=allowed_bases(self.bases or ()).names,
         )
-        public = split_address(reached) if reached and is_private and not self.rpc_url else None
-        return wanted if public is None else self._serve_members(wanted, public.host)
+        public = split_address(reached) if reached else None
+        if public is not None and is_private and not self.rpc_url:
+            return self._serve_members(wanted, public.host)
+        return _with_certificate(wanted, public.host if public else None)
 
     def _serve_members(self, wanted: "NodeFolder", host: str) -> "NodeFolder":
         """With an RPC under the announced host, over TLS."""
@@ -145,11 +158,26 @@ class NodeOptions:
             raise typer.BadParameter(
                 f"members cannot reach {listen}; behind a proxy, add --rpc-url"
             )
-        url, made = (
-            format_url(host, port, is_secure=True),
-            None if self.tls_certificate or self.tls_key else host,
-        )
-        return replace(wanted, rpc_listen=listen, rpc_url=url, self_signed=made)
+        url = format_url(host, port, is_secure=True)
+        names = () if self.tls_certificate or self.tls_key else (host,)
+        return replace(wanted, rpc_listen=listen, rpc_url=url, self_signed=names)
+
+
+def _with_certificate(wanted: "NodeFolder", announced: str | None) -> "NodeFolder":
+    """Plan a certificate for an RPC beyond loopback, unless the user brings one."""
+    from p2p_aios.node.api import RpcSection
+
+    bound, _ = RpcSection(wanted.rpc_listen).address
+    if is_loopback(bound) or wanted.tls_certificate or wanted.tls_key:
+        return wanted
+    names = [announced, urlsplit(wanted.rpc_url).hostname]
+    if bound not in ("0.0.0.0", "::"):
+        names.append(parse_name(bound))
+    elif announced is None:
+        names += list_addresses()
+        with suppress(typer.BadParameter):
+            names.append(parse_name(socket.gethostname()))
+    return replace(wanted, self_signed=tuple(dict.fromkeys(filter(None, names))))
 
 
 @spread

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import typer
 
-from p2p_aios.codec.url import parse_url
+from p2p_aios.codec.url import complete_url
 from p2p_aios.errors import Invalid
 from p2p_aios.system.paths import find_home
 from p2p_aios.system.settings import Profile, Settings, read_settings
@@ -172,7 +172,7 @@ def open_session(
 def _url(place: str) -> str:
     """Parse a URL. `host:port` is enough."""
     try:
-        return parse_url(place if "://" in place else f"http://{place}")
+        return complete_url(place)
     except Invalid as fault:
         raise typer.BadParameter(fault.message) from fault
 

@@ -196,6 +196,8 @@ def env(root: Folder = DEFAULT_ROOT, _json: JsonOption = False) -> None:
     aios node status
     """
     found = variables(layout_at(root), read_plan(layout_at(root)))
+    if "AIOS_CA_FILE" in found and (named := os.environ.get("AIOS_CA_FILE")):
+        found["AIOS_CA_FILE"] = named  # It may have the authority of a proxy.
     emit_either(found, *(f"export {name}={_quote(value)}" for name, value in found.items()))
 
 

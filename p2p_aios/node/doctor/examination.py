@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
-from p2p_aios.codec.url import format_url, parse_url
+from p2p_aios.codec.url import parse_url
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.network.scopes import split_address
 from p2p_aios.node.config import load_config
@@ -137,6 +137,8 @@ def _check_config(file: Path, reach: NodeReach) -> Iterator[Finding]:
     """Check a node by its configuration: its status, or if it does not run, what it needs."""
     # Imported here: it brings libp2p along.
     from p2p_aios.node.doctor.peers import check_announced, check_peers
+    from p2p_aios.node.serving.settings import rpc_config_of
+    from p2p_aios.rpc.http.listening import check_exposure
 
     try:
         config = load_config(file)
@@ -159,6 +161,10 @@ def _check_config(file: Path, reach: NodeReach) -> Iterator[Finding]:
         if key is not None and not key.is_file():
             yield Finding("keys", "fault", f"{key} is missing", "restore it, or aios node init")
     yield from check_modules(config)
+    try:
+        check_exposure(rpc_config_of(config))
+    except Invalid as fault:
+        yield Finding("rpc", "fault", *fault.message.split("; ", 1))
     if config.rpc.tls_certificate is not None:
         yield machine.check_certificate(config.rpc.tls_certificate, config.rpc.tls_key)
     if (section := config.compute) is not None and section.ray_address is not None:
@@ -166,7 +172,7 @@ def _check_config(file: Path, reach: NodeReach) -> Iterator[Finding]:
     host, port = config.rpc.address
     try:
         yield from _check_node(
-            replace(reach, url=format_url(host, port), token=config.rpc.token), chain
+            replace(reach, url=config.rpc.local_url, token=config.rpc.token), chain
         )
     except AiosError as fault:
         if fault.details.get("is_mute"):

@@ -141,8 +141,7 @@ class CardWork:
             raise Unavailable("not_granted", "the owner has not granted the data", Trait.EARLY)
         key = Hash(unwrap(own.key, tools.key))
         salt = Hash(decrypt_for_readers(key, id, check.salt))
-        host, port = self.rpc.address
-        url = f"http://{'127.0.0.1' if host in ('0.0.0.0', '::') else host}:{port}"
+        url = self.rpc.local_url
         return CheckingOrder(id, deal.map, key, salt, check.seed, url, self.rpc.token), deal
 
 

@@ -26,13 +26,9 @@ log = logging.getLogger(__name__)
 async def open_listeners(config: RpcConfig) -> list[trio.SocketListener]:
     """Open the sockets. A node that trusts loopback also listens there.
 
-    Raises Invalid: `token_required`, `certificate_unusable`; Unavailable(`port_unavailable`).
+    Raises as `check_exposure`, `certificate_of` and `listen`.
     """
-    if config.token is None and not is_loopback(config.host):
-        raise Invalid(
-            "token_required",
-            f"the RPC would be open to others on {config.host}; set a token or use 127.0.0.1",
-        )
+    check_exposure(config)
     if (certificate := certificate_of(config)) is not None and certificate.is_expired:
         # No reason to stop a validator: it reads the files again when they change.
         log.warning("the certificate of the RPC expired at %s; renew it", certificate.expires)
@@ -41,6 +37,25 @@ async def open_listeners(config: RpcConfig) -> list[trio.SocketListener]:
     if config.trusts_loopback and not any(place[0] in (LOOPBACK, "0.0.0.0") for place in places):
         listeners += await listen(replace(config, host=LOOPBACK, port=places[0][1]))
     return listeners
+
+
+def check_exposure(config: RpcConfig) -> None:
+    """Raises Invalid: `token_required`, `tls_required`, if other machines could connect."""
+    if is_loopback(config.host):
+        return
+    if config.token is None:
+        raise Invalid(
+            "token_required",
+            f"the RPC would be open to others on {config.host}; set a token or use 127.0.0.1",
+        )
+    if config.tls_certificate is None:
+        raise Invalid(
+            "tls_required",
+            f"tokens would reach the RPC on {config.host} unencrypted; beside the node's "
+            "configuration, run `aios node certificate NAME`, and add "
+            'tls_certificate = "tls/rpc.crt" and tls_key = "tls/rpc.key" under [rpc]. Behind a '
+            "proxy on this machine, listen on 127.0.0.1",
+        )
 
 
 def certificate_of(config: RpcConfig) -> ServerCertificate | None:

@@ -26,6 +26,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, digest_of, format_cid
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.ledger.compute.queries import JobView
+from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.types.engines import EnginePart
 from p2p_aios.units import ZERO_HASH, Cid, Hash
 from testnet.lab.qa.nodes import RPC_PORT, HostedNode
@@ -144,8 +145,9 @@ class CanarySearch:
         calls: list[tuple[str, dict[str, str]]] = [("job.history", {}), ("worker.list", {})]
         for method in ("job.get", "batch.get", "tx.get"):
             calls += [(method, {"id": part.id.hex()}) for part in parts]
-        url = f"http://{node.process.host.control_ip}:{RPC_PORT}"
-        async with httpx2.AsyncClient(base_url=url, timeout=PATIENCE_S) as http:
+        url, tls = f"https://{node.process.host.control_ip}:{RPC_PORT}", read_authorities()
+        tls.check_hostname = False  # `node init` certifies only the announced address
+        async with httpx2.AsyncClient(base_url=url, verify=tls, timeout=PATIENCE_S) as http:
             for method, params in calls:
                 message = {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
                 answer = await http.post("/", json=message)

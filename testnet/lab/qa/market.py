@@ -59,7 +59,7 @@ class JobMarket:
             user.variables |= models | {"TMPDIR": str(user.home)}
             if name in NODE_OF:
                 save_keystore(user.home / "key.pem", keys[name], None)
-                url = f"http://{self.users[NODE_OF[name]].host.ip}:{RPC_PORT}"
+                url = f"https://{self.users[NODE_OF[name]].host.ip}:{RPC_PORT}"
                 user.variables |= {"AIOS_KEY": "key.pem", "AIOS_RPC": url}
         topology.delay(DELAY_MS)
         topology.use_jumbo_frames()
@@ -123,6 +123,8 @@ class JobMarket:
             f"node init node --genesis genesis.json {' '.join(peers)} "
             f"--announce {operator.host.ip} --rpc-listen 0.0.0.0:{RPC_PORT}"
         )
+        with self._fleet.authority.file.open("ab") as trusted:
+            trusted.write((operator.home / "node" / "rpc.crt").read_bytes())
         process = operator.serve("node run --config node/node.toml")
         self.nodes[name] = HostedNode(process, operator.home / "node" / "node.toml")
 

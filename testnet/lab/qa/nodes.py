@@ -1,5 +1,6 @@
 """Nodes on the hosts of a testbed, and waiting for what their chain does."""
 
+import os
 import secrets
 import subprocess
 from collections.abc import Sequence
@@ -21,6 +22,7 @@ from p2p_aios.units import Address, Amount
 from testnet.ensemble.roster import AIOS
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, layout_at, read_plan
+from testnet.lab.qa.certificates import CertificateAuthority
 from testnet.lab.qa.logs import LoggedBlock, read_blocks
 from testnet.lab.qa.testbed import HostProcess, Testbed
 
@@ -70,6 +72,8 @@ class Fleet:
     genesis: Genesis
     urls: list[str]
     token: str = field(repr=False)
+    authority: CertificateAuthority
+    """It has certified the nodes. All programs of the trial trust its file."""
 
 
 def make_fleet(
@@ -96,7 +100,9 @@ def make_fleet(
         wish["params"] = params
     plan = _create_with(release, layout, wish) if release else create(layout, Wish(**wish))
     hosts = [testbed.topology.add_host(node.name) for node in plan.nodes]
-    urls = [f"http://{host.control_ip}:{RPC_PORT}" for host in hosts]
+    urls = [f"https://{host.control_ip}:{RPC_PORT}" for host in hosts]
+    authority = CertificateAuthority(testbed.work / "authority.pem")
+    os.environ["AIOS_CA_FILE"] = str(authority.file)
     token, nodes = secrets.token_hex(16), []
     for host, url in zip(hosts, urls, strict=True):
         config = layout.node(host.name) / "config.toml"
@@ -109,10 +115,12 @@ def make_fleet(
         process = HostProcess(host, words, config.parent, testbed.log_of(host.name))
         process.release = release
         node = HostedNode(process, config, Client(url, token, tries=1))
-        node.configure("rpc", listen=url.removeprefix("http://"), token=token)
+        authority.issue(config.with_name("tls.pem"), str(host.control_ip), host.ip)
+        listen = url.removeprefix("https://")
+        node.configure("rpc", listen=listen, token=token, tls_certificate="tls.pem")
         testbed.services.append(process)
         nodes.append(node)
-    return Fleet(nodes, load_genesis(layout.genesis_file), urls, token)
+    return Fleet(nodes, load_genesis(layout.genesis_file), urls, token, authority)
 
 
 def _create_with(release: Path, layout: Layout, wish: dict[str, Any]) -> Plan:

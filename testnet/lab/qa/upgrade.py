@@ -27,7 +27,7 @@ async def upgrade_release(testbed: Testbed) -> None:
     async with under_load(testbed, "fast", release) as nodes:
         operators = [HostUser(testbed, node.process.host, node.config.parent) for node in nodes]
         for operator, node in zip(operators, nodes, strict=True):
-            operator.use_node(f"http://{node.process.host.control_ip}", node.config)
+            operator.use_node(f"https://{node.process.host.control_ip}", node.config)
         testbed.result.figures["version_before"] = (await nodes[0].status()).version
         await restart_one_by_one(testbed, nodes)
         testbed.mark("vote")

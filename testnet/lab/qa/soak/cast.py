@@ -21,7 +21,6 @@ from p2p_aios.units import AIOS, Amount
 from testnet.data.samples import write_samples
 from testnet.data.tiny_model import write_pretrained
 from testnet.ensemble.logs import tail
-from testnet.lab.qa.certificates import CertificateAuthority
 from testnet.lab.qa.nodes import RPC_PORT, HostedNode, make_fleet
 from testnet.lab.qa.soak.disks import mount_disk
 from testnet.lab.qa.soak.shifted_clock import install_clock
@@ -106,8 +105,6 @@ class SoakCast:
         self.samples.mkdir()
         write_samples(self.samples)
         install_clock(self.clock)
-        self._authority = CertificateAuthority(testbed.work / "authority.pem")
-        os.environ["AIOS_CA_FILE"] = str(self._authority.file)  # for the callers of the hubs
         mount_disk(SHARED_MEMORY)
         for node in self.fleet.nodes:
             self._configure(node)
@@ -185,7 +182,7 @@ class SoakCast:
 
     def _add_hub(self, name: str) -> None:
         user, model = self._users[name], shlex.quote(str(self.chat_model))
-        self._authority.issue(user.home / "tls.pem", str(user.host.control_ip))
+        self.fleet.authority.issue(user.home / "tls.pem", str(user.host.control_ip))
         line = (
             f"--json agent serve {model} --listen 0.0.0.0:{HUB_PORT} --url {self.hub_url(name)} "
             "--public --tls-cert tls.pem"
@@ -214,4 +211,4 @@ class SoakCast:
         return " ".join(f"--rpc {self._url_of(node)}" for node in nodes)
 
     def _url_of(self, node: int) -> str:
-        return f"http://{self.fleet.nodes[node].process.host.ip}:{RPC_PORT}"
+        return f"https://{self.fleet.nodes[node].process.host.ip}:{RPC_PORT}"
