@@ -2,19 +2,31 @@
 
 import os
 import subprocess
+from enum import Enum, auto
 from pathlib import Path
 
+from compute.cluster.encryption import is_encrypted
 from compute.cluster.environment import check_token, is_listening, parse_token, read_token
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.system.terminal import warn
 
 
-def check_admission(address: str, token_file: Path | None) -> bool:
-    """Returns False if the cluster has no authentication. Blocks, at worst for 30 s.
+class Protection(Enum):
+    """How a cluster keeps strangers out."""
+
+    NONE = auto()
+    TOKEN = auto()
+    """Without TLS. Its head is on this machine."""
+    TLS = auto()
+    """With the token as well."""
+
+
+def check_admission(address: str, token_file: Path | None) -> Protection:
+    """Ask the head at host:port whether it lets this machine in. Blocks, at worst for 45 s.
 
     token_file: None takes the token that Ray would, if there is one. Raises as `check_token`,
-    Unavailable(`head_unreachable`) and Invalid(`ray_token_refused`).
+    Unavailable(`head_unreachable`) and Invalid: `ray_token_refused`, `ray_unprotected`.
     """
     token, place = find_token(token_file)
     if not is_listening(address):
@@ -33,17 +45,32 @@ def check_admission(address: str, token_file: Path | None) -> bool:
             "ray_token_missing",
             f"the Ray cluster at {address} needs its token: --ray-token-file, or $RAY_AUTH_TOKEN",
         )
-    if answer == b"unknown" and not os.environ.get("RAY_USE_TLS"):
+    if answer == b"plain":
+        raise _unencrypted(address)
+    found = {b"open": Protection.NONE, b"accepted": Protection.TOKEN, b"encrypted": Protection.TLS}
+    if answer not in found:
         why = f"the program at {address} does not answer as the head of a Ray cluster"
         raise Unavailable("head_unreachable", why, Trait.AGAIN)
-    # A head with TLS gives no answer here. Ray then finds out by itself.
-    return bool(token) and answer != b"open"
+    return found[answer]
+
+
+def check_protection(address: str, token_file: Path) -> None:
+    """As `check_admission`, for a raylet or gateway. The head must be protected as ours are."""
+    protection = check_admission(address, token_file)
+    if protection is Protection.NONE:
+        raise Invalid(
+            "ray_unprotected",
+            f"the Ray cluster at {address} has no authentication, so anybody could run "
+            "code on this machine; start its head with `aios worker head`",
+        )
+    if protection is Protection.TOKEN and is_encrypted(address):
+        raise _unencrypted(address)
 
 
 def warn_if_unprotected(address: str, token_file: Path | None) -> None:
     """Tell the user if others can use the cluster, too. Raises as `check_admission`."""
     _, place = find_token(token_file)
-    if not check_admission(address, token_file):
+    if check_admission(address, token_file) is Protection.NONE:
         warn(
             f"warning: the Ray cluster at {address} has no authentication, so whoever reaches it "
             "can run code beside your data; start it with RAY_AUTH_MODE=token"
@@ -63,3 +90,11 @@ def find_token(token_file: Path | None) -> tuple[bytes, Path | str]:
     if not os.path.isfile(path):
         return b"", path
     return read_token(path), path
+
+
+def _unencrypted(address: str) -> Invalid:
+    return Invalid(
+        "ray_unprotected",
+        f"the Ray cluster at {address} has no TLS, so its token would travel unencrypted; start "
+        "its head with this version of AIOS, or set Ray's own RAY_USE_TLS on all its machines",
+    )

@@ -8,6 +8,7 @@ first. The workers of AIOS import only installed modules. Importing this module 
 import ray
 from ray.job_config import JobConfig
 
+from compute.cluster.encryption import locate_head
 from compute.cluster.environment import NAMESPACE, is_closed
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.system.children import SOURCE
@@ -34,7 +35,7 @@ def open_driver(address: str, node_ip: str | None, *, is_own_source: bool = Fals
     if node_ip is not None and (is_loopback(node_ip) or is_closed(node_ip)):
         node_ip = None  # All closed raylets have 127.0.0.1.
     ray.init(
-        address=address,
+        address=locate_head(address),
         _node_ip_address=node_ip,
         namespace=NAMESPACE,
         job_config=InstalledOnly(_py_driver_sys_path=[str(SOURCE)] if is_own_source else None),

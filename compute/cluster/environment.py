@@ -12,6 +12,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
+from compute.cluster.encryption import forget_credentials
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid, Unavailable
@@ -37,6 +38,8 @@ CLOSED_START: Final = "AIOS_RAY_CLOSED"
 """Environment variable that decides in place of the address, with 0 or 1. See `is_closed`."""
 LOCALHOST: Final = "127.0.0.1"
 """The only address with which Ray does not listen on all interfaces."""
+AUTO_ADDRESS: Final = "auto"
+"""In place of a machine's address: the one that leads to its head, or for a head to its node."""
 ACTOR_PREFIX: Final = "contributor:"
 RAY_SETTINGS: Final = {
     "RAY_AUTH_MODE": "token",
@@ -108,6 +111,7 @@ def set_environment(variables: MutableMapping[str, str], token_file: Path | None
     Without `token_file`, Ray looks for the token in its own places.
     """
     variables.update(RAY_SETTINGS | ONE_THREAD)
+    forget_credentials(variables)
     for name, value in LOG_SETTINGS.items():
         variables.setdefault(name, value)
     if token_file is not None:

@@ -19,8 +19,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from compute.cluster.admission import check_admission
-from compute.cluster.environment import check_token, is_listening, set_environment
+from compute.cluster.admission import check_protection
+from compute.cluster.encryption import is_encrypted, secure_driver
+from compute.cluster.environment import check_token, is_listening, read_token, set_environment
 from compute.cluster.lean_ray import import_ray
 from compute.cluster.parent_watch import NICENESS
 from compute.cluster.raylog import find_mismatch
@@ -97,7 +98,7 @@ def _wait_for_head(address: str, node_ip: str, token_file: Path) -> None:
         try:
             check_token(token_file)
             if is_listening(address):
-                check_admission(address, token_file)
+                check_protection(address, token_file)
                 return
             why = f"no Ray head answers at {address}"
         except AiosError as error:
@@ -131,13 +132,18 @@ def _connect(
 ) -> "GatewayBackend":
     address, node_ip, token_file = arguments
     set_environment(os.environ, Path(token_file))
+    if is_encrypted(address):
+        # Ray needs its certificate when it is loaded, and the token may still be missing.
+        _wait_for_head(address, node_ip, Path(token_file))
+        secure_driver(read_token(Path(token_file)), node_ip)
     import_ray()
     # Imported here: they read the environment, and take a second.
     from compute.cluster.calls import Cluster
     from compute.cluster.driver import open_driver
     from compute.cluster.requests import HANDLERS, WARM_UPS
 
-    _wait_for_head(address, node_ip, Path(token_file))
+    if not is_encrypted(address):
+        _wait_for_head(address, node_ip, Path(token_file))
     try:
         open_driver(address, node_ip, is_own_source=True)
         return Cluster(Handlers({**HANDLERS, **more}), WARM_UPS)

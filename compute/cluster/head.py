@@ -1,8 +1,8 @@
 """Runs the head of a Ray cluster, for `aios worker head` and `aios worker join`.
 
 Everybody who has the token of a Ray cluster can run code on all its machines. So authentication
-with the token is always on. The cluster stores nothing. After a restart of the head, the
-other machines join again automatically.
+with the token is always on, and TLS beyond loopback. The cluster stores nothing. After a restart of
+the head, the other machines join again automatically.
 """
 
 import shlex
@@ -16,7 +16,13 @@ from typing import Final
 
 import trio
 
-from compute.cluster.environment import claim_folder, ensure_token, parse_host_port
+from compute.cluster.encryption import (
+    CREDENTIALS_FILE,
+    TOKEN_BYTES_MIN,
+    is_encrypted,
+    tls_variables,
+)
+from compute.cluster.environment import claim_folder, ensure_token, parse_host_port, read_token
 from compute.cluster.ports import (
     DASHBOARD_PORTS,
     can_listen,
@@ -82,7 +88,7 @@ async def serve_head(
 
     on_ready: called after each start, with its present address and the duration in seconds. Raises
     Unavailable(`port_taken`) if another program uses the address; Invalid: `folder_unsafe`,
-    `ray_token_exposed`, `address_unjoinable`; and as `supervise_raylet`.
+    `ray_token_exposed`, `ray_token_malformed`, `address_unjoinable`; and as `supervise_raylet`.
     """
     require_linux("a Ray cluster")
     node_ip, port = parse_host_port(config.address)
@@ -95,6 +101,11 @@ async def serve_head(
     arguments = head_arguments(machine, port, config.dashboard_port)
     raylet = Raylet(machine, arguments, "gcs_server,raylet", find_address)
     ensure_token(config.token_file)
+    if is_encrypted(config.address) and len(read_token(config.token_file)) < TOKEN_BYTES_MIN:
+        raise Invalid(
+            "ray_token_malformed",
+            f"the token in {config.token_file} could be guessed; remove the file to get a new one",
+        )
     # First end processes of an earlier run, because they may still use the port.
     await trio.to_thread.run_sync(raylet.stop)
     if not can_listen("", port):
@@ -115,7 +126,7 @@ async def serve_head(
 
 
 def describe_head(head: HeadConfig, seconds: float, event: str, host_option: str) -> ProgressEvent:
-    """Say that a head is up, and how to use it. host_option: the one that sets its address."""
+    """Say that a head is up, and how to use it. host_option: opens it to other machines."""
     address, token = head.address, head.token_file.absolute()
     host, _ = parse_host_port(address)
     dashboard = f"http://127.0.0.1:{head.dashboard_port}" if head.dashboard_port else None
@@ -124,16 +135,22 @@ def describe_head(head: HeadConfig, seconds: float, event: str, host_option: str
         describe_exposure(host),
     ]
     if is_loopback(host):
-        lines += [f"no other machine can join at that address; {host_option} sets another"]
+        lines += [f"no other machine can join; to add one, start again with {host_option}"]
     else:
         lines += [
             f"to add a machine, copy {token} to it, and run there:",
             f"  aios worker attach {address} --token-file {shlex.quote(token.name)}",
         ]
+    variables = {
+        "RAY_ADDRESS": address,
+        "RAY_AUTH_MODE": "token",
+        "RAY_AUTH_TOKEN_PATH": str(token),
+    }
+    if (credentials := head.ray_folder.absolute() / CREDENTIALS_FILE).exists():
+        variables |= tls_variables(credentials)
     lines += [
         "for `ray status`, and ray.init() in your own programs:",
-        f"  export RAY_ADDRESS={address} RAY_AUTH_MODE=token "
-        f"RAY_AUTH_TOKEN_PATH={shlex.quote(str(token))}",
+        "  export " + " ".join(f"{name}={shlex.quote(value)}" for name, value in variables.items()),
     ]
     if dashboard:
         lines += [f"dashboard {dashboard} (it asks for the token in that file)"]

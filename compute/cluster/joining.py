@@ -3,8 +3,9 @@
 import os
 from pathlib import Path
 
-from compute.cluster.admission import check_admission
-from compute.cluster.environment import set_environment
+from compute.cluster.admission import Protection, check_admission, find_token
+from compute.cluster.encryption import secure_driver
+from compute.cluster.environment import parse_host_port, set_environment
 from compute.cluster.raylog import find_mismatch
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.support import require_linux
@@ -17,9 +18,11 @@ def join_cluster(address: str, token_file: Path | None, node_ip: str | None = No
     `check_admission`, Unavailable(`ray_failed`) and Invalid(`ray_version_differs`).
     """
     require_linux("a Ray cluster")
-    is_protected = check_admission(address, token_file)
+    protection = check_admission(address, token_file)
     set_environment(os.environ, token_file)
-    if not is_protected:
+    if protection is Protection.TLS:
+        secure_driver(find_token(token_file)[0], parse_host_port(address)[0], node_ip)
+    elif protection is Protection.NONE:
         # Otherwise this driver would refuse the calls of the cluster's workers.
         os.environ["RAY_AUTH_MODE"] = "disabled"
     # Imported here, because ray reads the environment when it is loaded.

@@ -12,18 +12,20 @@ from importlib import import_module
 from importlib.util import find_spec, module_from_spec
 from typing import Any, Final
 
-import grpc
-
 from compute.cluster.environment import machine_address
+from compute.cluster.knocking import headers_of, knock
 
 METHOD: Final = "/ray.rpc.NodeInfoGcsService/GetAllNodeInfo"
 ANSWER_S_MAX: Final = 10.0
 
 
 def list_nodes(address: str, token: str) -> list[dict[str, Any]]:
-    headers = [("authorization", f"Bearer {token}")] if token else []
-    with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-        answer = channel.unary_unary(METHOD)(b"", timeout=ANSWER_S_MAX, metadata=headers)
+    """Empty if the head does not let this process in."""
+    verdict, channel = knock(address, token)
+    if channel is None:
+        return []
+    headers = headers_of("" if verdict == "open" else token)
+    answer = channel.unary_unary(METHOD)(b"", timeout=ANSWER_S_MAX, metadata=headers)
     nodes = _load_messages().GetAllNodeInfoReply.FromString(answer).node_info_list
     return [
         {

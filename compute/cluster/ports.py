@@ -31,10 +31,7 @@ def describe_exposure(node_ip: str) -> str:
     """Say who can reach the Ray of a machine that has this address in its cluster."""
     if is_closed(node_ip):
         return "Ray listens only on loopback"
-    return (
-        "Ray's ports are open on all network interfaces, and only its token keeps others from "
-        "running code here: use a firewall"
-    )
+    return "Ray's ports are open on all network interfaces, to whoever has its token"
 
 
 def port_arguments() -> list[str]:

@@ -7,6 +7,7 @@ also started again if the machine loses that address.
 
 import json
 import logging
+import os
 import signal
 import subprocess
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -16,7 +17,15 @@ from typing import Final
 
 import trio
 
-from compute.cluster.admission import check_admission
+from compute.cluster.admission import check_protection
+from compute.cluster.encryption import (
+    CREDENTIALS_FILE,
+    has_user_tls,
+    is_encrypted,
+    locate_head,
+    make_credentials,
+    tls_variables,
+)
 from compute.cluster.environment import (
     CONTRIBUTOR_LABEL,
     LEAN_START,
@@ -25,6 +34,7 @@ from compute.cluster.environment import (
     TEMPORARY_FOLDER,
     claim_folder,
     is_lean_start,
+    read_token,
     resource_of,
     set_environment,
 )
@@ -42,6 +52,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.addresses import describe_gone, is_address_gone
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.disk import bound_log
+from p2p_aios.system.files import replace_file
 from p2p_aios.system.memory import release_regularly
 from p2p_aios.system.process import ending_signals
 
@@ -154,6 +165,8 @@ class Raylet:
         self._config = config
         self._find_address = find_address
         self._arguments = arguments
+        self._head = dict(argument.partition("=")[::2] for argument in arguments).get("--address")
+        """host:port of the head that it joins. None for a head."""
         self._watched = watched
         self._process: subprocess.Popen[bytes] | None = None
         self._log_start = 0
@@ -194,7 +207,18 @@ class Raylet:
         self._started.unlink(missing_ok=True)
         node_ip = self._config.node_ip
         place = (f"--node-ip-address={node_ip}", f"--node-name={node_ip}")
-        arguments = ("--block", *self._arguments, *place, *port_arguments())
+        self._write_credentials()
+        located = (
+            [
+                f"--address={locate_head(self._head)}"
+                if word == f"--address={self._head}"
+                else word
+                for word in self._arguments
+            ]
+            if self._head
+            else self._arguments
+        )
+        arguments = ("--block", *located, *place, *port_arguments())
         ray = python_command("compute.cluster.ray_start", *arguments)
         bound_log(self._config.log_file)
         self._log_start = size_of(self._config.log_file)
@@ -207,6 +231,13 @@ class Raylet:
                 env=raylet_environment(self._config),
                 start_new_session=True,
             )
+
+    def _write_credentials(self) -> None:
+        """Certify the addresses that the machine has now. `raylet_environment` names the file."""
+        config, file = self._config, self._config.folder / CREDENTIALS_FILE
+        file.unlink(missing_ok=True)
+        if is_encrypted(self._head or f"{config.node_ip}:") and not has_user_tls(os.environ):
+            replace_file(file, make_credentials(read_token(config.token_file), [config.node_ip]))
 
     async def wait_started(self) -> None:
         """Return when this machine is in the cluster."""
@@ -221,11 +252,8 @@ class Raylet:
         """One sentence with the cause. If that is not known, the last lines of the log."""
         log = self._config.log_file.absolute()
         if self._started.exists():
-            head = dict(argument.partition("=")[::2] for argument in self._arguments).get(
-                "--address"
-            )
-            logs = logs_of(self._config.folder)
-            return find_cause(logs, read_since(log, self._log_start), head, self._config.node_ip)
+            logs, told = logs_of(self._config.folder), read_since(log, self._log_start)
+            return find_cause(logs, told, self._head, self._config.node_ip)
         words = last_words(log, self._log_start)
         return f"ray ended with code {self.exit_code()}; {log} ends: {words}"
 
@@ -342,7 +370,7 @@ class HeadContact:
     async def wait(self) -> None:
         """Return when the head accepts the token. Until then, say once what is in the way.
 
-        Only if it has never done so, raises Invalid: `ray_unprotected`, and as `check_admission`.
+        Only if it has never done so, raises the Invalid of `check_protection`.
         """
         told = ""
         while True:
@@ -366,12 +394,7 @@ class HeadContact:
                 return
 
     def _check(self) -> None:
-        if not check_admission(self._address, self._token_file):
-            raise Invalid(
-                "ray_unprotected",
-                f"the Ray cluster at {self._address} has no authentication, so anybody could run "
-                "code on this machine; start its head with RAY_AUTH_MODE=token",
-            )
+        check_protection(self._address, self._token_file)
 
 
 async def run_until_signalled(work: Callable[[], Awaitable[None]]) -> None:
@@ -387,6 +410,8 @@ def raylet_environment(config: RayletConfig) -> dict[str, str]:
     """Environment of all processes of this `ray start`."""
     environment = child_environment() | dict(config.variables)
     set_environment(environment, config.token_file)
+    if (credentials := config.folder.absolute() / CREDENTIALS_FILE).exists():
+        environment |= tls_variables(credentials)
     environment[TEMPORARY_FOLDER] = str(config.folder)
     # Otherwise Ray waits 30 s after SIGTERM before it ends.
     environment["RAY_GRACEFUL_SHUTDOWN_DRAIN_TIMEOUT_S"] = "0"

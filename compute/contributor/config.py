@@ -67,6 +67,7 @@ class OwnHead:
 
     cpus: Cores | None = None
     node_ip: str | None = None
+    """Opens Ray to other machines, at this address. `auto`: the one that leads to the node."""
     ray_folder: Path | None = None
     log_file: Path | None = None
     has_dashboard: bool = False

@@ -32,7 +32,8 @@ async def move_worker(testbed):
     host.variables |= variables(layout, read_plan(layout))
     box.receive(host.home / "box.invite")
     box.variables["AIOS_WARM_UP"] = "0"
-    worker = box.serve(f"worker join --invite box.invite --cpus 1 --ray-folder {os.environ['RAY']}")
+    ray = f"--cpus 1 --node-ip auto --ray-folder {os.environ['RAY']}"
+    worker = box.serve(f"worker join --invite box.invite {ray}")
     await testbed.until_logged(worker, "waiting for work")
     await host.run(f"{PREDICT} before.csv")
 

@@ -28,6 +28,7 @@ def pass_trial(tmp_path, monkeypatch, *words):
 def test_invited_workers_share_a_batch_while_a_machine_comes_and_goes(tmp_path, monkeypatch):
     assert pass_trial(tmp_path, monkeypatch, "workers") > {
         "other machines reach only the RPC",
+        "a worker opens no port unasked",
         "every machine calculates rows",
         "the output has the bytes of a local run",
     }

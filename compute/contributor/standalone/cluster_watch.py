@@ -62,7 +62,7 @@ class ClusterWatch:
         try:
             nodes = await ask_head(self._address, self._state.cluster.token_file)
         except (Invalid, Unavailable) as fault:
-            # A head with TLS lists no machines here, although it works.
+            # A head may fail to list its machines, although it works.
             is_certain = isinstance(fault, Invalid) or fault.has(Trait.AGAIN)
             return Unavailable(fault.code, fault.message) if is_certain else None
         if any(node["is_on"] and node["host"] == socket.gethostname() for node in nodes):

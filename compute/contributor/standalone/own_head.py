@@ -1,7 +1,8 @@
 """Starts the Ray head of a worker that brings no cluster, and keeps it running.
 
-Its token and its address stay in the worker's folder, so that added machines find it again. If the
-machine loses the address, the head moves.
+It listens only on loopback, until its owner names an address in order to add machines. Its token
+and its address stay in the worker's folder, so that they find it again. If the machine loses an
+address that it has chosen itself, the head moves.
 """
 
 import logging
@@ -17,7 +18,7 @@ from urllib.parse import urlsplit
 import trio
 
 from compute.cluster.admission import warn_if_unprotected
-from compute.cluster.environment import address_here, parse_host_port, short_folder
+from compute.cluster.environment import AUTO_ADDRESS, address_here, parse_host_port, short_folder
 from compute.cluster.head import HeadConfig, choose_dashboard_port, describe_head, serve_head
 from compute.cluster.leftovers import end_leftovers
 from compute.cluster.ports import (
@@ -78,14 +79,15 @@ async def open_cluster(
                 nursery.cancel_scope.cancel()
     else:
         is_up = trio.Event()
-        find_address = None if wish.node_ip else partial(_follow_machine, (node_url, *other_urls))
+        follow = partial(_follow_machine, (node_url, *other_urls))
+        find_address = follow if wish.node_ip == AUTO_ADDRESS else None
 
         def ready(running: HeadConfig, seconds: float) -> None:
             if running.address != state.cluster.address:
                 with suppress(OSError):  # Without the file, the next start chooses anew.
                     _keep_address(folder, state.cluster.address, running.address)
             state.note_up(OwnCluster(running.address, running.token_file))
-            tell(describe_head(running, seconds, "cluster", "--node-ip"))
+            tell(describe_head(running, seconds, "cluster", "--node-ip auto"))
             is_up.set()
 
         with (
@@ -108,7 +110,9 @@ def settle_head(wish: OwnHead, folder: Path, node_url: str) -> Iterator[HeadConf
     ray_folder = wish.ray_folder or short_folder(folder)
     end_leftovers(ray_folder)  # they may still use the port
     old_host, old_port = _read_address(folder)
-    host = wish.node_ip or _choose_host(old_host, node_url)
+    host = wish.node_ip or LOOPBACK_HOST
+    if host == AUTO_ADDRESS:
+        host = _choose_host(old_host, node_url)
     check_own_address(host)
     with _reserve_port(old_port) as port:
         address = f"{host}:{port}"
@@ -124,7 +128,9 @@ def settle_head(wish: OwnHead, folder: Path, node_url: str) -> Iterator[HeadConf
 
 
 def _keep_address(folder: Path, old: str, new: str) -> None:
-    if old != new:
+    if new.startswith(f"{LOOPBACK_HOST}:") and not old.startswith(f"{LOOPBACK_HOST}:"):
+        log.warning("Ray leaves %s and is closed; attached machines need --node-ip", old)
+    elif old != new:
         log.warning("Ray moves from %s to %s: attach your machines anew", old, new)
     replace_file(folder / ADDRESS_FILE, new.encode())
 

@@ -10,7 +10,13 @@ from typing import Annotated
 import trio
 import typer
 
-from compute.cluster.environment import address_here, check_host, parse_host_port, short_folder
+from compute.cluster.environment import (
+    AUTO_ADDRESS,
+    address_here,
+    check_host,
+    parse_host_port,
+    short_folder,
+)
 from compute.contributor.offering import CPUS_MAX
 from p2p_aios.cli.shell.arguments import JsonOption, checked
 from p2p_aios.cli.shell.display import emit_fields, text_of
@@ -155,7 +161,7 @@ def head(
     config = cluster.HeadConfig(address, token_file, folder, log_file, cpus, dashboard_port)
 
     def ready(running: cluster.HeadConfig, seconds: float) -> None:
-        print_event(cluster.describe_head(running, seconds, "ready", "--address"))
+        print_event(cluster.describe_head(running, seconds, "ready", "this machine's --address"))
 
     log_to_stderr()
     trio.run(cluster.run_until_signalled, partial(cluster.serve_head, config, ready))
@@ -187,6 +193,7 @@ def attach(
     require_linux("a Ray cluster")
     host, _ = checked(parse_host_port)(address)
     checked(check_host)(host)
+    node_ip = None if node_ip == AUTO_ADDRESS else node_ip
     place, cores = node_ip or address_here(address), cpus or count_cores()
     checked(check_host)(place)
     # With a shared folder, a second command would end the Ray of the first.

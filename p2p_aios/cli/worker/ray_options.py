@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from typer import Option
 
-from compute.cluster.environment import check_host, check_token, parse_host_port
+from compute.cluster.environment import AUTO_ADDRESS, check_host, check_token, parse_host_port
 from compute.contributor.offering import CPUS_MAX
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.clusters import RayTokenOption
@@ -35,8 +35,8 @@ NodeIpOption = Annotated[
     str | None,
     Option(
         metavar="IP",
-        help="Address of this machine in the cluster; 127.0.0.2 closes Ray to other machines. "
-        "Default: found by itself.",
+        help="Address of this machine in the cluster, or `auto`. It opens a worker's own Ray, so "
+        "that you can add machines. Default: closed, or the address that leads to the head.",
     ),
 ]
 
@@ -104,13 +104,14 @@ class RayOptions:
         head = None if self.is_standalone or self.ray is not None else self.address
         if self.has_dashboard and (head is not None or self.ray is not None):
             raise typer.BadParameter("with --ray or --address, give --dashboard to the head")
-        if self.node_ip:
-            checked(check_host)(self.node_ip)
+        named_ip = None if self.node_ip == AUTO_ADDRESS else self.node_ip
+        if named_ip:
+            checked(check_host)(named_ip)
         if head is not None:
             checked(parse_host_port)(head)
             if self.token_file is None:
                 raise typer.BadParameter("--address needs the token of the cluster: --token-file")
-            machine = self.cpus, self.node_ip, self.ray_folder, self.log_file
+            machine = self.cpus, named_ip, self.ray_folder, self.log_file
             return OperatorCluster(head, self.token_file, *machine, is_trusted)
         if is_trusted:
             raise typer.BadParameter(
@@ -139,6 +140,6 @@ class RayOptions:
         require_linux("a Ray cluster", "join without --cpus and --dashboard")
         if self.has_dashboard:
             check_dashboard()
-        if self.node_ip:
+        if self.node_ip and self.node_ip != AUTO_ADDRESS:
             checked(check_own_address)(self.node_ip)
         return OwnHead(self.cpus, self.node_ip, self.ray_folder, self.log_file, self.has_dashboard)

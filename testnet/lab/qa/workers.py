@@ -70,18 +70,15 @@ class WorkersStory:
             worker.receive(host.home / f"{worker.name}.invite")
         plan = read_plan(self._layout)
         host.variables |= variables(self._layout, plan)
-        listing = host.host.command("ss", "-Hltn")
-        listed = await trio.run_process(listing, capture_stdout=True, env=child_environment())
-        places = {line.split()[3] for line in listed.stdout.decode().splitlines()}
-        places -= {f"{host.host.ip}:{plan.nodes[0].rpc_port}"}
-        others = [place for place in places if not re.match(r"(\[::ffff:)?127\.|\[::1\]", place)]
+        others = await _list_open_ports(host) - {f"{host.host.ip}:{plan.nodes[0].rpc_port}"}
         self._check("other machines reach only the RPC", sorted(others))
         return "one command, and one for each invitation"
 
     async def join(self) -> str:
         for worker in self._workers:  # All hosts share the cores of this machine.
             line = f"worker join --invite {worker.name}.invite --cpus 1"
-            self._running[worker] = worker.serve(line)
+            opening = " --node-ip auto" if worker is self._box else ""  # It will get a machine.
+            self._running[worker] = worker.serve(line + opening)
         for process in self._running.values():
             await self._testbed.until_logged(process, "registered on the chain")
         self._extra.receive(self._host.home / "box.invite")
@@ -152,6 +149,7 @@ class WorkersStory:
         advice = r"copy (.*) to it, and run there:\s+aios (.*)"
         token, line = re.findall(advice, self._running[self._box].output())[0]
         self._extra.receive(Path(token))
+        self._check("a worker opens no port unasked", sorted(await _list_open_ports(self._solo)))
         attached = self._extra.serve(f"{line} --cpus 1")
         await self._testbed.until_logged(attached, "joined")
         return attached
@@ -165,3 +163,11 @@ class WorkersStory:
             return self._count_rows(self._box).get(machine.host.ip, 0) > 1  # one was asked for
 
         await self._testbed.until(f"{machine.name} calculates rows of the batch", has_rows)
+
+
+async def _list_open_ports(user: HostUser) -> set[str]:
+    """The places beyond loopback at which programs of this host listen."""
+    listing = user.host.command("ss", "-Hltn")
+    listed = await trio.run_process(listing, capture_stdout=True, env=child_environment())
+    places = {line.split()[3] for line in listed.stdout.decode().splitlines()}
+    return {place for place in places if not re.match(r"(\[::ffff:)?127\.|\[::1\]", place)}

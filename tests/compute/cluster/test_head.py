@@ -9,9 +9,9 @@ from compute.cluster.head import HeadConfig, describe_head
 @pytest.mark.parametrize(
     ("host", "closed", "told"),
     [
-        ("192.0.2.7", "", "open on all network interfaces, and only its token"),
+        ("192.0.2.7", "", "open on all network interfaces"),
         ("127.0.0.2", "", "only on loopback"),
-        ("127.0.0.2", "0", "open on all network interfaces, and only its token"),
+        ("127.0.0.2", "0", "open on all network interfaces"),
         ("127.0.0.2", "1", "only on loopback"),
     ],
 )

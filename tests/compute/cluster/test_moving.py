@@ -51,9 +51,9 @@ async def until(holds):
             await trio.sleep(0.01)
 
 
-def own_head(folder, server, **options):
+def own_head(folder, server, node_ip="auto"):
     (folder / ADDRESS_FILE).write_text(f"{OLD}:6400")
-    wish = OwnHead(ray_folder=folder / "ray", **options)
+    wish = OwnHead(node_ip=node_ip, ray_folder=folder / "ray")
     return partial(open_cluster, wish, folder, f"http://{place_of(server)}")
 
 
@@ -88,6 +88,16 @@ async def test_a_head_moves_with_its_files_and_drivers(machine, server, tmp_path
     assert f"aios worker attach {new} " in told[-1].text
     assert caplog.text.count(GONE) == 1
     assert f"Ray moves from {old} to {new}: attach your machines anew" in caplog.text
+
+
+async def test_a_head_is_closed_unless_its_owner_opens_it(machine, server, tmp_path, caplog):
+    """Also if it has a route to other machines, and an address from an earlier release."""
+    machine.addresses, told = [NEW, OLD], []
+    async with own_head(tmp_path, server, node_ip=None)(told.append) as coming:
+        await coming.wait()
+    assert machine.starts == [LOOPBACK_HOST]
+    assert "to add one, start again with --node-ip auto" in told[0].text
+    assert "is closed; attached machines need --node-ip" in caplog.text
 
 
 async def test_a_head_keeps_an_address_that_it_still_has(machine, server, tmp_path):
