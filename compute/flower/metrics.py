@@ -2,11 +2,16 @@
 
 Only the app knows their names. So each site sends them as one large integer, with their hash. If
 all send the same, the total is a multiple of both.
+
+A site rounds each value times its weight to seven digits, which is no finer than a float32. An
+exact total would show each site's value: the loss modulo the others' examples, and the accuracy by
+the rounding error of its division. A dither would need a secret, which one accuracy does not hold.
 """
 
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from decimal import Context, Decimal
 from fractions import Fraction
 from typing import Any, Final
 
@@ -17,6 +22,7 @@ METRICS_MAX: Final = 256
 NAMES_BYTES_MAX: Final = 8192
 VALUE_MAX: Final = 2.0**64
 _ONE: Final = 1 << 64
+_TERMS: Final = Context(prec=7)
 METRIC_LAYOUT: Final = (
     *((3, 272), (1, 8 * NAMES_BYTES_MAX + 8)),
     *((METRICS_MAX, 208), (METRICS_MAX, 16)),
@@ -47,9 +53,13 @@ def measure_metrics(weight: float, metrics: Mapping[str, Any]) -> list[int]:
     head = [1, round(fixed), int.from_bytes(sha256(names)), int.from_bytes(names)]
     return [
         *(head if weight else [0] * len(head)),
-        *(round(Fraction(value) * fixed) if abs(value) < VALUE_MAX else 0 for value in values),
+        *(_weigh(value, weight) if abs(value) < VALUE_MAX else 0 for value in values),
         *(not abs(value) < VALUE_MAX for value in values),
     ]
+
+
+def _weigh(value: float, weight: float) -> int:
+    return round(Fraction(_TERMS.multiply(Decimal(value), Decimal(weight))) * _ONE)
 
 
 def average_metrics(total: Sequence[int]) -> MetricMeans:

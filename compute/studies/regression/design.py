@@ -10,7 +10,7 @@ from decimal import Decimal
 from fractions import Fraction
 from functools import cache
 from itertools import islice
-from math import prod
+from math import frexp, prod, remainder
 from typing import Final
 
 import numpy as np
@@ -275,12 +275,21 @@ class SumColumns:
 
 
 def sum_scale(values: Float64s) -> list[int]:
-    """The sum of the values, and that of their squares. Beyond 10¹¹⁰, it overflows."""
+    """The sum of the values, and that of their squares. Beyond 10¹¹⁰, it overflows.
+
+    They are added about a round centre, so whole numbers give exact sums. The count times a
+    rounded mean would carry the error of that division, which tells a site's own count and sum.
+    """
     count = len(values)
     if not count or not np.abs(values).max() < 1e110:
         return [0, count << 4 * _SCALE_BITS]
-    mean, spread = (int(Fraction(v) * 2**_SCALE_BITS) for v in (values.mean(), values.std()))
-    return [count * mean, count * (mean**2 + spread**2)]
+    centre = float(values.mean())
+    if spread := float(values.std()):
+        centre -= remainder(centre, 2.0 ** frexp(spread)[1])
+    apart = values - centre
+    fixed, total = (int(Fraction(v) * 2**_SCALE_BITS) for v in (centre, apart.sum()))
+    squares = int(Fraction(np.square(apart).sum()) * 4**_SCALE_BITS)
+    return [count * fixed + total, count * fixed**2 + 2 * fixed * total + squares]
 
 
 def read_scale(total: int, squares: int, rows: int) -> tuple[Decimal, Decimal]:

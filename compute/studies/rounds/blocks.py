@@ -3,6 +3,7 @@
 The smallest arrays, where statistics of very different sizes lie side by side, get integers that
 are wide enough for every float32. The others use block floating point: the survey finds a scale
 for each block, and a value then takes one lane of 32 bits, or two if its change is large.
+Both are finer than the values, so each gets a `dither`.
 """
 
 import math
@@ -15,10 +16,12 @@ import numpy as np
 
 from compute.exact.quantize import Float64s, Int32s
 from compute.flower.array_files import ArrayFile, ArrayForm
+from compute.privacy.discrete import RandomBytes
+from compute.studies.rounds.dither import draw_below
 
 BLOCK_VALUES: Final = 1 << 16
 ERROR_BITS: Final = 24
-"""A mean is within 2^-24 of the exact one, as far as two lanes allow."""
+"""The lanes move a mean by at most 2^-24, as far as two of them allow."""
 EXACT_VALUES_MAX: Final = 4096
 """Of all arrays together whose means are exact."""
 MAGNITUDE_MAX: Final = 2.0**128
@@ -56,7 +59,7 @@ class BlockScale:
     shares: int
     """Of all sites, in fixed point."""
     error: float
-    """The most by which the mean can differ from the exact one."""
+    """The most by which these integers move the mean, beside the dither."""
     lanes: int = 0
     """For each value. An exact block has none, and is added as a vector of wide integers."""
     shift: int = 0
@@ -71,9 +74,11 @@ class BlockScale:
             is_lost &= new[small] != old[small]
         return min(int(is_lost.sum()), LOST_MIN)
 
-    def to_lanes(self, old: Float64s, new: Float64s, share: float) -> Int32s:
-        sent = new - old if self.sends_changes else new
-        units = np.rint(sent * math.ldexp(fix_share(share) / self.shares, self.shift))
+    def to_lanes(self, old: Float64s, new: Float64s, share: float, offsets: Float64s) -> Int32s:
+        """offsets: the dither. It is added last, because a float64 has no room for its own."""
+        units = (new - old if self.sends_changes else new) + offsets
+        units *= math.ldexp(fix_share(share) / self.shares, self.shift)
+        np.rint(units, out=units)
         if self.lanes == 1:
             return units.astype(np.int32)
         high = np.rint(units / (1 << _LOW_BITS))
@@ -90,9 +95,13 @@ class BlockScale:
         return np.array([value / (self.shares << _VALUE_POINT) for value in total])
 
 
-def to_wide(new: Float64s, share: float) -> list[int]:
-    weight = fix_share(share)
-    return [round(math.ldexp(value, _VALUE_POINT)) * weight for value in new]
+def to_wide(new: Float64s, share: float, widths: Float64s, chance: RandomBytes) -> list[int]:
+    """widths: of the dither. It reaches every integer, so no term is a multiple of a share."""
+    weight, terms = fix_share(share), []
+    for value, width in zip(new, widths, strict=True):
+        term, reach = (round(math.ldexp(it, _VALUE_POINT)) * weight for it in (value, width))
+        terms.append(term + draw_below(reach, chance) - reach // 2)
+    return terms
 
 
 def fix_share(share: float) -> int:
@@ -100,10 +109,13 @@ def fix_share(share: float) -> int:
     return math.ceil(math.ldexp(share, _SHARE_POINT))
 
 
-def bound_size(size: float, share: float) -> int:
-    """Bound a site's largest weighted value or change. A power of two shows no single value."""
+def bound_size(size: float, share: float, chance: RandomBytes) -> int:
+    """Bound a site's largest weighted value or change, by a secret factor from 1 to 2.
+
+    The size itself would show a single value, and a sum of powers of two each site's power.
+    """
     weighted = math.ceil(math.ldexp(size, _VALUE_POINT)) * fix_share(share)
-    return 1 << weighted.bit_length() if weighted else 0
+    return weighted + draw_below(weighted, chance)
 
 
 def zero_infinite(values: Float64s) -> Float64s:

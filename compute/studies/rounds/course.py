@@ -134,7 +134,7 @@ class Round:
     @cached_property
     def _trained(self) -> TrainedArrays | None:
         reply, path = require(self._taken, "the site has taken its turn")
-        return TrainedArrays(path, self._weights) if reply.share else None
+        return TrainedArrays(path, self._weights, reply) if reply.share else None
 
 
 def begin_rounds(

@@ -1,7 +1,7 @@
 """The second sum of a round, and the next weights that follow from it, one block at a time.
 
 As in Flower's `aggregate_arrayrecords`, the replies decide which arrays go on, and their types.
-Deviation: integers stay integers if their means are whole, and a counter is rounded.
+Deviation: the mean of integers is rounded, because its fraction would show each site's value.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -19,13 +19,13 @@ from compute.flower.array_files import ArrayFile, ArrayForm, ArrayWriter
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rounds import blocks
 from compute.studies.rounds.blocks import ArrayBlock, BlockScale, zero_infinite
+from compute.studies.rounds.dither import FLOATS, WHOLE, draw_offsets, find_widths
 from compute.studies.rounds.optimizers import JointOptimizer, find_measured
 from compute.studies.rounds.survey import ArrayVotes, TrainedArrays
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 from p2p_aios.types.rounds import CHUNK_VALUES
 
-_WHOLE_WITHIN: Final = 1 / (1 << blocks.ERROR_BITS)
 _OVERSHOOT: Final = 1.001
 """Rounding can carry a mean just beyond the largest number of its type."""
 
@@ -62,10 +62,14 @@ class Averaging:
             old = zero_infinite(scale.block.read(self.weights))
             new = zero_infinite(trained.read(scale.block))
             vector.append(scale.count_lost(old, new))
+            grid, floats = trained.find_grid(scale.block), self.votes[scale.block.name].floats
+            # Beside another site's floats, the mean of integers is not rounded.
+            widths = find_widths(FLOATS[floats] if floats and grid == WHOLE else grid, old, new)
+            chance = trained.open_stream("mean", scale.block)
             if scale.block.is_exact:
-                wide += blocks.to_wide(new, share)
+                wide += blocks.to_wide(new, share, widths, chance)
                 continue
-            waiting.append(scale.to_lanes(old, new, share))
+            waiting.append(scale.to_lanes(old, new, share, draw_offsets(widths, chance)))
             if (count := count + len(waiting[-1])) >= CHUNK_VALUES:
                 lanes = np.concatenate(waiting)
                 waiting, count = [lanes[CHUNK_VALUES:]], count - CHUNK_VALUES
@@ -113,6 +117,8 @@ class MeanArrays:
             else:
                 total = np.fromfile(self._lanes, "<i4", scale.lanes * block.count, offset=offset)
                 mean = scale.from_lanes(zero_infinite(old), total)
+            if not self.floats_of(name):
+                mean = np.rint(mean)
             is_finite = np.isfinite(old)
             yield block, (old if is_finite.all() else np.where(is_finite, old, mean)), mean
 
@@ -124,9 +130,7 @@ class MeanArrays:
                     writer.write(name, block.start, mean - old)
 
     def floats_of(self, name: str) -> str | None:
-        """The widest type of floats that a site has returned."""
-        vote = self._votes[name]
-        return "f8" if vote.float64 else "f4" if vote.float32 else "f2" if vote.float16 else None
+        return self._votes[name].floats
 
     def keeps_infinite(self, name: str) -> bool:
         return self._votes[name].keeps_infinite > 0
@@ -188,18 +192,16 @@ class JointStep:
     def _is_whole(self, block: ArrayBlock, new: Float64s, form: ArrayForm) -> bool:
         if np.array_equal(new, block.read(self._means.old)):
             return True
-        whole = np.rint(new)
-        if not np.abs(whole).max() < 1 << 63:
+        if not np.abs(new).max() < 1 << 63:
             return False
-        is_near = not form.shape or np.abs(new - whole).max() <= _WHOLE_WITHIN
-        return bool(is_near) and np.array_equal(whole.astype(np.int64).astype(form.kind), whole)
+        return np.array_equal(new.astype(np.int64).astype(form.kind), new)
 
     def _cast(self, block: ArrayBlock, new: Float64s, kind: str) -> NDArray[Any]:
         means = self._means
         if kind[0] != "f":
             old = means.old.read(block.name, block.start, block.count)
             # A float64 lacks the last digits of a constant such as a seed.
-            return old if np.array_equal(new, old) else np.rint(new).astype(np.int64).astype(kind)
+            return old if np.array_equal(new, old) else new.astype(np.int64).astype(kind)
         cast = self._fit(block.name, new, kind)
         if means.keeps_infinite(block.name):
             before = block.read(means.old)

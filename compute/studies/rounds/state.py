@@ -118,7 +118,8 @@ class RoundFolder:
             (draft := self.draft("turn")).mkdir(0o700)
             reply = work(draft)
             sums = [format(int(value), "x") for value in reply.sums]  # JSON limits its digits.
-            (draft / _REPLY).write_text(json.dumps([float(reply.share), sums, reply.whole_only]))
+            stored = [float(reply.share), sums, reply.whole_only, reply.step]
+            (draft / _REPLY).write_text(json.dumps(stored))
             for file in draft.iterdir():
                 flush_path(file)
             sync_folder(draft)
@@ -126,8 +127,8 @@ class RoundFolder:
             sync_folder(self.path)
         for earlier in set(self.path.glob("turn-*")) - {place}:
             _remove(earlier)
-        share, sums, whole_only = json.loads((place / _REPLY).read_text())
-        return LocalReply(share, [int(text, 16) for text in sums], whole_only), place / TRAINED
+        share, sums, *rest = json.loads((place / _REPLY).read_text())
+        return LocalReply(share, [int(text, 16) for text in sums], *rest), place / TRAINED
 
     def find_own(self) -> tuple[int, Path | None]:
         """The number of the site's latest turn, and its file `OWN`."""

@@ -9,9 +9,12 @@ import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.flower.array_files import ArrayFile
+from compute.privacy.discrete import RandomBytes
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rounds import blocks
 from compute.studies.rounds.blocks import ArrayBlock, BlockScale
+from compute.studies.rounds.dither import Dither, Grid
+from compute.studies.rounds.training import LocalReply
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
@@ -28,11 +31,16 @@ class ArrayVotes(NamedTuple):
     keeps_infinite: int = 0
     replaces_infinite: int = 0
 
+    @property
+    def floats(self) -> str | None:
+        """The widest type of floats that a site has returned."""
+        return "f8" if self.float64 else "f4" if self.float32 else "f2" if self.float16 else None
+
 
 class TrainedArrays:
     """What a site has made of the joint weights, under their names."""
 
-    def __init__(self, path: Path, weights: ArrayFile) -> None:
+    def __init__(self, path: Path, weights: ArrayFile, reply: LocalReply) -> None:
         """Raises Invalid(`flower_reply_unfit`).
 
         The submitter reads the messages, so they have no name or shape that only the site knows.
@@ -49,6 +57,14 @@ class TrainedArrays:
             if file.forms[given].shape != (shape := weights.forms[name].shape):
                 why = f"train must return {quoted(name)} with the shape that it gets, {shape}"
                 raise _unfit(why)
+        context = " ".join([float(reply.share).hex(), *(hex(value) for value in reply.sums)])
+        self._dither = Dither(file, context.encode(), reply.step)
+
+    def find_grid(self, block: ArrayBlock) -> Grid:
+        return self._dither.grids[self._given[block.name]]
+
+    def open_stream(self, purpose: str, block: ArrayBlock) -> RandomBytes:
+        return self._dither.open_stream(f"{purpose} {block.start} {block.name}")
 
     def read(self, block: ArrayBlock) -> Float64s:
         return self._file.read(self._given[block.name], block.start, block.count).astype(np.float64)
@@ -81,7 +97,10 @@ class Survey:
             largest = (0.0, 0.0)
             if block.name in trained.kinds:
                 largest, votes[block.name] = self._inspect(block, trained, votes[block.name])
-            sizes += [0 if block.is_exact else blocks.bound_size(size, share) for size in largest]
+            chance = trained.open_stream("survey", block)
+            sizes += [
+                0 if block.is_exact else blocks.bound_size(it, share, chance) for it in largest
+            ]
         return [blocks.fix_share(share), 1, *(n for vote in votes.values() for n in vote), *sizes]
 
     def read(
@@ -104,7 +123,7 @@ class Survey:
     def _inspect(
         self, block: ArrayBlock, trained: TrainedArrays, vote: ArrayVotes
     ) -> tuple[tuple[float, float], ArrayVotes]:
-        """Find the largest value and change of a block, and add to the vote of its array."""
+        """Bound a block's values and changes with their dither, and add to its array's vote."""
         old, new = block.read(self._weights), trained.read(block)
         where = f"in round {self._number}, a value of {quoted(block.name)}"
         if not np.isfinite(_largest(old) + _largest(new)):
@@ -121,7 +140,9 @@ class Survey:
         if max(_largest(old), largest := _largest(new)) >= blocks.MAGNITUDE_MAX:
             why = "is beyond ±3.4e38, the most that a study can average"
             raise Invalid("update_diverged", f"{where} {why}")
-        return (largest, _largest(new - old)), vote
+        change = _largest(new - old)
+        dither = min(change, trained.find_grid(block).find_steps(np.array([largest]))[0] / 2)
+        return (largest + dither, change + dither), vote
 
 
 def _largest(values: Float64s) -> float:

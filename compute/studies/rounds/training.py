@@ -94,6 +94,8 @@ class LocalReply:
     whole_only: int = 0
     """So many of the last sums become zeros if a site is absent. Otherwise, the difference from a
     turn with all sites would show that site's own."""
+    step: float = 0.0
+    """Between the values of `TRAINED`, if they are in fixed point. See `dither`."""
 
 
 class JointTraining(Protocol):

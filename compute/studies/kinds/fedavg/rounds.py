@@ -140,7 +140,7 @@ class NetworkTraining:
             watched = score_settings(network.inputs.features).watched
             positives = score.correct if watched == LIKELIEST else int((held.y == watched).sum())
             sums = TurnSums(*sums[:2], score.loss, score.rows, 1, positives)
-        return LocalReply(len(learned.y) if turn.trains else 0, sums, _HELD_SUMS)
+        return LocalReply(len(learned.y) if turn.trains else 0, sums, _HELD_SUMS, 1 / ONE)
 
     def judge(
         self, earlier: Sequence[JudgedTurn], number: int, roster: Roster, sums: list[int]
