@@ -209,6 +209,13 @@ def _explain(state: RoundState, means: MeanArrays) -> RoundState:
             "the result have only the other arrays."
         )
         state = replace(state, warnings=(*state.warnings, dropped))
+    for name in means.list_rounded():
+        rounded = (
+            f"{list_names([name])} has integers, so its means are rounded to integers. A fraction "
+            "would show each site's value to its partners."
+        )
+        if rounded not in state.warnings:
+            state = replace(state, warnings=(*state.warnings, rounded))
     lost = (
         f"Some values of {list_names(means.lost)} are so small that they were rounded to zero, "
         "or lost all their digits. Scale them up, or give them an array without larger values."

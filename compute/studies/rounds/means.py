@@ -122,6 +122,15 @@ class MeanArrays:
             is_finite = np.isfinite(old)
             yield block, (old if is_finite.all() else np.where(is_finite, old, mean)), mean
 
+    def list_rounded(self) -> list[str]:
+        """Name the arrays of integers that have changed, except for counters."""
+        return [
+            name
+            for name in self.names
+            if not self.floats_of(name) and self.old.forms[name].size > 1
+            if any((old != mean).any() for _, old, mean in self.read(name))
+        ]
+
     def write_changes(self, path: Path) -> None:
         forms = {name: _as_floats(self.old.forms[name]) for name in self.names}
         with ArrayWriter(path, forms) as writer:

@@ -17,7 +17,6 @@ CASES = """
 import numpy as np
 KINDS = {
     "integers": (np.array([0, 0, 0]), lambda w, k: w + 0.1 * (k + 1 - w)),
-    "counts": (np.array([0, 5], "i4"), lambda w, k: w + k),
     "mask": (np.array([0, -np.inf, np.inf, np.nan], "f4"), lambda w, k: w + k),
     "best": (np.array([np.inf]), lambda w, k: np.minimum(w, k)),
     "small": (np.ones(2, "f4"), lambda w, k: np.full_like(w, 4e-9 * (k + 1))),
@@ -67,6 +66,18 @@ def test_names_types_and_values_are_those_of_flower(tmp_path):
             assert [*ours] == [*theirs]
             for name, array in ours.items():
                 np.testing.assert_allclose(array, theirs[name], 3e-7, err_msg=name, strict=True)
+
+
+@pytest.mark.parametrize("size", [2, LARGE])
+def test_a_mean_of_integers_is_rounded_and_the_result_says_so(size):
+    def train(old, site):
+        return {"counts": old["counts"] + site, "steps": old["steps"] + 7, "places": old["places"]}
+
+    start = {"counts": np.full(size, 5, "i4"), "steps": np.array(0), "places": np.arange(3)}
+    ours, (warning,) = average(start, train, rounds=2)
+    assert warning.startswith("'counts' has integers, so its means are rounded")
+    assert (ours["counts"].dtype, ours["steps"], ours["places"].tolist()) == ("i4", 14, [0, 1, 2])
+    assert set(ours["counts"].tolist()) <= {7, 8, 9}
 
 
 @pytest.mark.parametrize("shares", [(5, 5), (3, 2**48, 0), (1e-4, 0.3, 11), range(1, 65)], ids=len)
