@@ -273,14 +273,15 @@ def verify(
         checkpoint: The file of a checkpoint, which names the validators that you trust.
 
     Raises:
-        Invalid: With the code `study_unproven`, if anything differs.
+        Invalid: With the code `study_unproven`, if anything differs, or if the proofs need a
+            checkpoint.
     """
     trusted = read_checkpoint(Path(checkpoint)) if checkpoint else None
     outcome = verify_study(
         folder, trusted, key=read_study_key(Path(key_file)) if key_file else None
     )
-    if outcome.differences:
-        raise Invalid("study_unproven", "; ".join(outcome.differences))
+    if not outcome.is_verified:
+        raise Invalid("study_unproven", "; ".join(outcome.differences or outcome.unproven))
     return outcome
 
 

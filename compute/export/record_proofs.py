@@ -121,6 +121,15 @@ def check_records(proofs: ModelProofs) -> CertifiedState:
     return CertifiedState(state, header, tuple(committees), signers)
 
 
+def list_unproven(trusts: str) -> tuple[str, ...]:
+    """What a check lacks if `find_anchor` has given this, and how to get it."""
+    why = (
+        "only the folder names its validators, and anybody can forge that. Get a checkpoint from a "
+        "node that you trust, with `aios node checkpoint --out FILE`, and give --checkpoint FILE"
+    )
+    return (why,) if trusts == "folder" else ()
+
+
 def find_anchor(proven: Certified, trusted: Trusted | None) -> str:
     """Raises Invalid(`committee_unproven`) if the proofs do not go together with `trusted`."""
     is_from_genesis = proven.committees[0].epoch == 0

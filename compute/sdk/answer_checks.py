@@ -40,7 +40,7 @@ from compute.export.manifest import (
     plain_features,
     read_manifest,
 )
-from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anchor
+from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anchor, list_unproven
 from compute.features.api import decode_features, read_features
 from compute.features.cells import CellUnfit
 from compute.features.document import FeaturesDocument
@@ -98,6 +98,12 @@ class AnswerVerification:
     """All that has shaped the answer, for each of its receipts. Empty if one is forged."""
     chosen_by_hub: tuple[str, ...] = ()
     """By which parts of `origins` a hub can steer the answer, although every check holds."""
+    unproven: tuple[str, ...] = ()
+    """What the check needed and did not have, such as a checkpoint or another agent's model."""
+
+    @property
+    def is_verified(self) -> bool:
+        return not (self.differences or self.unproven)
 
 
 def find_changes(receipt: AnswerReceipt) -> tuple[str, ...]:
@@ -216,6 +222,7 @@ def verify_answer_offline(
         with suppress(Invalid):
             features = read_features(Path(folder, FEATURES_FILE))
     verification = _check_remarks(_compare(receipt, proven, (), trusts), receipt, features)
+    verification = replace(verification, unproven=list_unproven(trusts))
     if receipt.claim.agent is None:
         return verification
     return replace(verification, notes=(*verification.notes, _AGENT_UNCHECKED))

@@ -22,7 +22,7 @@ def verify_tools(
         return verification
     differences, notes, on_trust = list[str](), list(verification.notes), list[str]()
     origin, *others = verification.origins or (read_origin(receipt),)
-    steps = list(origin.steps)
+    steps, unproven = list(origin.steps), list(verification.unproven)
     for number, step in enumerate(read_steps(receipt), 1):
         trusted, place = describe_trusted(number, step), f"step {number}, in the other agent"
         if step.answer is None:
@@ -37,6 +37,7 @@ def verify_tools(
             elif base is not None and not base.name:
                 need = "the folder or GGUF file of that agent's model in AIOS_BASES"
             on_trust.append(f"{trusted} ({fault.code}); it needs {need}")
+            unproven.append(f"{place}: the check needs {need}")
             continue
         if inner.origins:
             steps[number - 1] = replace(steps[number - 1], answer=inner.origins[0])
@@ -48,6 +49,7 @@ def verify_tools(
             odd = ", ".join(own["feature"] for own in inner.odd_values)
             notes.append(f"{place}: the question has odd values for {odd}")
         differences += [f"{place}: {why}" for why in inner.differences]
+        unproven += [f"{place}: {gap}" for gap in inner.unproven]
         notes += [f"{place}: {note}" for note in inner.notes]
         on_trust += [f"{place}: {result}" for result in inner.on_trust]
     return replace(
@@ -55,5 +57,6 @@ def verify_tools(
         differences=tuple(differences),
         notes=tuple(notes),
         on_trust=tuple(on_trust),
+        unproven=tuple(unproven),
         origins=(replace(origin, steps=tuple(steps)), *others),
     )

@@ -3,14 +3,16 @@
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
+from compute.export.manifest import MANIFEST_FILE
 from p2p_aios.codec.limits import Size
 from p2p_aios.types.datasets import Sources
 from p2p_aios.types.studies import StudySite
 from p2p_aios.units import Hash
 
 Sentences = Annotated[tuple[Annotated[str, Size(0, 1 << 16)], ...], Size(0, 1 << 16)]
+BASE_MISSING: Final = f"'embedding' in {MANIFEST_FILE}: the base is not here"
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,8 +39,8 @@ from compute.export.descriptions import (
     full_name,
 )
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
-from compute.export.record_proofs import ModelProofs, confirm_anchor
-from compute.verify.findings import FolderFindings, TrainingChecks
+from compute.export.record_proofs import ModelProofs, confirm_anchor, list_unproven
+from compute.verify.findings import BASE_MISSING, FolderFindings, TrainingChecks
 from compute.verify.folder_files import compare_files, list_warnings
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
@@ -79,7 +79,7 @@ class FolderVerification:
     rounds: int
     """Number of rounds that were calculated again."""
     differences: Texts
-    """Empty if all is right."""
+    """Empty if nothing differs. That alone proves nothing: see `is_verified`."""
     proven: ModelManifest | None = None
     """Scores, protection and guarantee as the proofs have them. None if the check has failed
     before the card was compared. They are only claims if `trusts` is `folder`."""
@@ -101,6 +101,26 @@ class FolderVerification:
     """For the folder of a training job."""
     published_from: Hash | None = None
     """The training job that the record names."""
+
+    @property
+    def unproven(self) -> tuple[str, ...]:
+        """Why a forged folder could have passed this check, and what would notice it."""
+        if self.differences:
+            return ()
+        gaps: tuple[str, ...] = ()
+        if BASE_MISSING in self.unchecked:
+            gaps = (f"{BASE_MISSING}; get it with `aios model pull`",)
+        if self.training is not None and self.training.is_repeated:
+            return gaps
+        if self.trusts != "nobody":
+            return (*list_unproven(self.trusts), *gaps)
+        why = "the folder has no proofs, and anybody can write files that agree with each other"
+        how = "" if self.training is None else "; --retrain DATA repeats the whole training"
+        return (why + how, *gaps)
+
+    @property
+    def is_verified(self) -> bool:
+        return not (self.differences or self.unproven)
 
     @property
     def confirmed(self) -> str:
@@ -209,7 +229,7 @@ def _compare_rule(manifest: ModelManifest, best: TrainedModel, findings: FolderF
         if manifest.embedding and manifest.embedding != inherited_rule(best, manifest.embedding):
             findings.differences.append(f"{field} is not the rule of the base")
     except Invalid, Unavailable:
-        findings.unchecked.append(f"{field}: the base is not here")
+        findings.unchecked.append(BASE_MISSING)
 
 
 def _verify_training(

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Annotated
 
 from compute.export.manifest import is_model_folder
-from compute.export.record_proofs import ModelProofs, confirm_anchor
+from compute.export.record_proofs import ModelProofs, confirm_anchor, list_unproven
 from compute.studies import folder as files
 from compute.studies.evidence import ProvenStudy, check_study, prove_study
 from compute.studies.folder import read_study as read_study
@@ -58,11 +58,20 @@ class StudyVerification:
     steps: int = 0
     """Number of sums that were calculated again."""
     differences: Sentences = ()
-    """Empty if all is right."""
+    """Empty if nothing differs. That alone proves nothing: see `is_verified`."""
     unchecked: Sentences = ()
     """What a user may rely on, but this check does not cover."""
     checked: Sentences = ()
     """What was compared with what, and agrees."""
+
+    @property
+    def unproven(self) -> tuple[str, ...]:
+        """Why a forged folder could have passed this check, and what would notice it."""
+        return () if self.differences else list_unproven(self.trusts)
+
+    @property
+    def is_verified(self) -> bool:
+        return not (self.differences or self.unproven)
 
     @property
     def confirmed(self) -> str:

@@ -30,7 +30,7 @@ from compute.fitting.folder.api import (
     state_file,
     write_training_card,
 )
-from compute.verify.findings import FolderFindings, TrainingChecks
+from compute.verify.findings import BASE_MISSING, FolderFindings, TrainingChecks
 from compute.verify.folder_files import compare_exports, compare_text, name_others
 from compute.verify.legacy.wordings import TRAINING_WORDING
 from p2p_aios.codec.cid import matches
@@ -108,7 +108,7 @@ def _compare_model(folder: Path, saved: SavedFit, findings: FolderFindings) -> N
     try:
         rule = inherited_rule(saved.model, rule)
     except Invalid, Unavailable:
-        findings.unchecked.append(f"'embedding' in {files.MANIFEST_FILE}: the base is not here")
+        findings.unchecked.append(BASE_MISSING)
     expected = describe_fit(saved, rule)
     with findings.checking("weights, scores, features and recipe, against the last state"):
         for field in fields(ModelManifest):

@@ -29,7 +29,7 @@ def test_the_new_folder_predicts_better_and_names_its_parent(run, joint, tmp_pat
     models = load_model(joint), load_model(out), adapt_table(load_model(joint), as_table(OWN))[1]
     before, *after = ((model.decide(NEW) == (NEW.ill == "yes")).mean() for model in models)
     assert min(after) > before + 0.03
-    assert run("verify", "model", str(out)).code == 0
+    assert run("verify", "model", str(out)).code == 3, "nobody has signed it"
     assert "--force" in run(*line).err
     told = run("--json", *line, "--force").json
     assert (told["rows"], sum(told["shares"].values())) == (298, pytest.approx(1))

@@ -73,7 +73,10 @@ def test_a_changed_folder_becomes_the_next_version_and_a_parent(run, node, tmp_p
     # As if the chain were old, and then had changed all its validators.
     proofs = ask(lambda client: fetch_proofs(client, 3, from_genesis=False))
     Path("child/proofs.cbor").write_bytes(schema.encode(proofs))
-    assert "claimed protection" in run("verify", "model", "child").out
+    unproven = run("verify", "model", "child")
+    assert (unproven.code, "✓" in unproven.out) == (3, False)
+    assert "claimed protection" in unproven.out
+    assert "aios node checkpoint --out" in unproven.out
     with node.paused():
         node.call(make_blocks, node.backend, proofs.genesis.params.epoch_blocks)
     monkeypatch.setattr("compute.export.record_proofs.is_quorum", lambda *_: False)
@@ -82,10 +85,11 @@ def test_a_changed_folder_becomes_the_next_version_and_a_parent(run, node, tmp_p
     assert trusted.committee.epoch > proofs.first.epoch
     members = (replace(trusted.committee.members[0], public_key=BOB.public_key),)
     other = replace(trusted, committee=replace(trusted.committee, members=members))
-    for checkpoint, words in ((trusted, "✓ weights and scores"), (other, "no node has proven")):
+    for checkpoint, words, status in ((trusted, "✓ weights", 0), (other, "no node has proven", 1)):
         Path("trusted.json").write_bytes(encode_checkpoint(checkpoint))
-        assert words in run("verify", "model", "child", "--checkpoint", "trusted.json").out
-    assert run("verify", "model", "child").code == 0
+        ran = run("verify", "model", "child", "--checkpoint", "trusted.json")
+        assert (ran.code, words in ran.out) == (status, True)
+    assert run("verify", "model", "child", "--json").json["verified"] is False
 
 
 def test_the_model_of_somebody_else_never_stands_in_silently(run, node, capsys):

@@ -113,7 +113,7 @@ def forge_scores(trained):
 
 def test_each_verdict_says_what_was_repeated(run):
     plain, one, whole = run(*VERIFY), run(*RETRAIN, "--part", "2"), run(*RETRAIN)
-    assert (plain.code, one.code, whole.code) == (0, 0, 0)
+    assert (plain.code, one.code, whole.code) == (3, 3, 0)
     assert "nothing ties them to a chain; the training was not repeated" in plain.out
     assert "your data gives 1 of its" in one.out
     assert "✓ your data gives this model" in whole.out
@@ -167,7 +167,7 @@ def test_other_data_is_named(run):
 def test_only_retraining_finds_a_consistent_forgery(run, trained):
     last = forge_scores(trained)
     assert "not clearly better than a constant" in run(*VERIFY).err
-    assert run(*RETRAIN, "--part", "1").code == 0
+    assert run(*RETRAIN, "--part", "1").code == 3
     for more in ((), ("--part", str(last))):
         assert f"part {last} of trial" in difference(run(*RETRAIN, *more))
     fit, store = trained

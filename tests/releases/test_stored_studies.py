@@ -19,7 +19,7 @@ from tests.releases.studied.results import RELEASES, unpacked
 from tests.releases.test_stored_receipts import lasting
 from tests.releases.trained.hub import call
 from tests.releases.trained.user import aios
-from tests.releases.trained.uses import run_command
+from tests.releases.trained.uses import run_command, with_todays_status
 
 pytestmark = pytest.mark.xdist_group("stored studies")
 
@@ -79,7 +79,7 @@ def test_the_commands_verify_and_predict_as_they_did(said, name):
     for line, then in said["commands"][name].items():
         kept = {field: then["said"][field] for field in then["said"] if field not in SENTENCES}
         now = run_command(line)
-        assert missing(then | {"said": kept}, now) == [], (f"aios {line}", now["said"])
+        assert missing(with_todays_status(then | {"said": kept}), now) == [], (line, now["said"])
         assert "--key-file" not in line or now["said"]["steps"] > 0
 
 

@@ -231,7 +231,7 @@ def test_the_last_round_predicts_and_claims_nothing(unfinished, tmp_path):
     assert len(pd.read_csv(tmp_path / "out.csv")) == 5
     assert NOTICE in aios.run("model", "show", folder)[1]
     status, *said = aios.run("verify", "model", folder)
-    assert (status, "nobody has signed" in "".join(said)) == (0, True), said
+    assert (status, "nobody has signed" in "".join(said)) == (3, True), said
     with pytest.raises(Invalid, match=r"unknown_model.*ended early"):
         read_statement(folder)
 

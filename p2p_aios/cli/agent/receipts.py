@@ -56,7 +56,8 @@ def verify_answer(
     proofs: --recompute downloads it, unless the hub serves a file or an ONNX graph, which you name
     with --model.
     Status 1 means that the receipt is false, or does not fit the model that you gave, or is no
-    receipt. Status 3: its model is not to be had.
+    receipt. Status 3: its model or another agent's is not to be had, or the proofs need
+    --checkpoint.
 
     \b
     aios verify answer answer.json
@@ -175,7 +176,8 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Pa
             say(f"? taken on trust: {trusted}")
     proven = ("agent", "record", "trace", "fairness", "stated")
     result: dict[str, Any] = {
-        "verified": not checks.differences,
+        "verified": checks.is_verified,
+        "unproven": list(checks.unproven),
         "differences": list(checks.differences),
         "notes": list(checks.notes),
         "unchecked": list(checks.unchecked),
@@ -190,7 +192,7 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", disputable: Pa
         "claim": receipt.to_json()["claim"],
         **{name: (own := getattr(checks, name)) and schema.to_json(own) for name in proven},
     }
-    tell_verdict(result, _word_verdict(receipt, checks), checks.differences)
+    tell_verdict(result, _word_verdict(receipt, checks), checks.differences, checks.unproven)
 
 
 def _word_verdict(receipt: "AnswerReceipt", checks: "AnswerVerification") -> str:

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 EXIT_DIFFERENT: Final = 1
 """Exit status if the results differ."""
+EXIT_UNPROVEN: Final = 3
+"""Exit status if nothing differs, but the check lacks something that it needs."""
 
 
 def trust_node() -> "Trusted":
@@ -36,14 +38,20 @@ def tell_trust(trusts: str, chain_id: Hash) -> None:
     )
 
 
-def tell_verdict(result: dict[str, Any], good: str, differences: tuple[str, ...]) -> None:
-    """Print `result` as JSON, or else the differences or `good`. Exits if there are any."""
+def tell_verdict(
+    result: dict[str, Any], good: str, differences: tuple[str, ...], unproven: tuple[str, ...] = ()
+) -> None:
+    """Print `result` as JSON, or else the differences or `good`. Exits unless all is proven.
+
+    unproven: what the check could not show, and how to show it.
+    """
     if current().is_json:
         emit_json(result)
+    elif differences:
+        say(*(f"✗ {difference}" for difference in differences), colour="red")
+    elif unproven:
+        say(f"? {good}", *(f"? not verified: {gap}" for gap in unproven))
     else:
-        for difference in differences:
-            say(f"✗ {difference}", colour="red")
-        if not differences:
-            say(f"✓ {good}", colour="green")
-    if differences:
-        raise typer.Exit(EXIT_DIFFERENT)
+        say(f"✓ {good}", colour="green")
+    if differences or unproven:
+        raise typer.Exit(EXIT_DIFFERENT if differences else EXIT_UNPROVEN)

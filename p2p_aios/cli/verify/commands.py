@@ -97,7 +97,7 @@ def verify_model(
     its rounds, they are calculated again, too. The command prints the proven figures, and names
     what it has not checked. A model of `aios study train` is checked against its sites' signatures.
     One of `aios job run train` is checked against its last state, and --retrain repeats all its
-    trials.
+    trials. Status 3 means that nothing differs, but that nothing proves the folder either.
 
     \b
     aios verify model --task 5f0c…
@@ -216,13 +216,14 @@ def _tell_folder(
             say(f"checked: {subject}")
         for subject in outcome.unchecked:
             say(f"not checked: {subject}")
-    result = {"verified": not outcome.differences, **schema.to_json(outcome)}
-    tell_verdict(result, outcome.confirmed, outcome.differences)
-    if not current().is_json:
+    if not (current().is_json or outcome.differences):
         if outcome.trusts != "nobody":
             tell_trust(outcome.trusts, outcome.chain)
         for warning in warnings:
             warn(warning)
+    result = {"verified": outcome.is_verified, "unproven": list(outcome.unproven)}
+    result |= schema.to_json(outcome)
+    tell_verdict(result, outcome.confirmed, outcome.differences, outcome.unproven)
 
 
 @app.command("study")
@@ -235,7 +236,8 @@ def verify_study(
 ) -> None:
     """Check a study's report and tables against the sites' signatures and the chain, offline.
 
-    Status 1 means that something differs. The command names what it has not checked.
+    Status 1 means that something differs, and status 3 that the proofs need --checkpoint. The
+    command names what it has not checked.
 
     \b
     aios verify study odds

@@ -154,11 +154,11 @@ def test_the_command_says_what_it_takes_on_trust(receipt, folder, tmp_path, monk
     (file := tmp_path / "answer.json").write_text(json.dumps(receipt.to_json()))
     aios = AiosHere({"AIOS_HOME": str(tmp_path / "home")})
 
-    def trusted(*options):
+    def trusted(*options, expected=0):
         status, out, errors = aios.run("verify", "answer", file, *options)
-        assert status == 0, out + errors
+        assert status == expected, out + errors
         return [line.split("'")[1] for line in out.splitlines() if line.startswith("? taken on")]
 
-    assert trusted() == trusted("--recompute") == ["plans", "order"]
+    assert trusted() == trusted("--recompute", expected=3) == ["plans", "order"]
     monkeypatch.chdir(folder.parent)
     assert trusted("--recompute") == ["order"]

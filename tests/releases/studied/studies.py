@@ -118,6 +118,10 @@ def _make_results() -> None:
         shutil.rmtree(name, ignore_errors=True)
 
 
+def _is_only_unsigned(ran: dict) -> bool:
+    return ran["status"] == 3 and "unproven" in ran["said"]
+
+
 def _record_results() -> None:
     for file in Path("models").glob("*/*.*"):
         replace_path(file, Path.cwd(), ELSEWHERE)
@@ -137,7 +141,8 @@ def _record_results() -> None:
         )
     lines["batches"] = [f"verify job batches/{name} --all" for name in BATCHES]
     said = {name: {line: run_command(line) for line in own} for name, own in lines.items()}
-    failed = [(line, it) for own in said.values() for line, it in own.items() if it["status"]]
+    ran = [(line, it) for own in said.values() for line, it in own.items()]
+    failed = [(line, it) for line, it in ran if it["status"] and not _is_only_unsigned(it)]
     assert not failed, failed
     SAID.write_text(json.dumps({"commands": said, "answers": record_answers()}))
     for record in Path("batches").glob("*.job.json"):

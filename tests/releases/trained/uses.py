@@ -66,6 +66,16 @@ def run_command(line: str) -> dict:
     return result
 
 
+def with_todays_status(then: dict) -> dict:
+    """Up to 0.15.0, `aios verify model` ended with 0 also for a folder that nothing proves."""
+    said = then["said"]
+    if not isinstance(said, dict) or said.get("trusts") not in ("folder", "nobody"):
+        return then
+    if (training := said.get("training")) and training["repeated"] == training["parts"]:
+        return then
+    return then | {"status": 3, "said": said | {"verified": False}}
+
+
 def use_sdk(name: str, table: str) -> dict:
     model = load_model(f"models/{name}", allow_modules=[MODULE])
     result = {"classes": model.classes.tolist(), **score_table(model, table).figures}

@@ -138,7 +138,7 @@ class SoakWorkloads:
     async def _train(self, number: int) -> None:
         _write_rows(self._begin_round("training"), f"training-{number}")
         await self._buy("training", number, TRAINING, "--public", ROWS, "")
-        await self._type("training", f"verify model {ROUND}/bought")
+        await self._verify_model("training", "bought")
 
     async def _study(self, number: int) -> None:
         """Train a neural network and a linear model in turns."""
@@ -149,7 +149,13 @@ class SoakWorkloads:
         told = await self._type("study", f"{line} --detach")
         (study,) = re.findall(r"aios study follow (\w+)", told)
         await self._type("study", f"study follow {study} -o {ROUND}/model", f"{ROUND}/model")
-        await self._type("study", f"verify model {ROUND}/model")
+        await self._verify_model("study", "model")
+
+    async def _verify_model(self, buyer: str, name: str) -> None:
+        """After some hours, the proofs of a folder no longer begin with the genesis."""
+        checkpoint = f"{ROUND}/checkpoint.json"
+        await self._type(buyer, f"node checkpoint --out {checkpoint}", checkpoint)
+        await self._type(buyer, f"verify model {ROUND}/{name} --checkpoint {checkpoint}")
 
     async def _buy(
         self, buyer: str, number: int, job: str, options: str, rows: int, suffix: str
