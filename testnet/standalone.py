@@ -27,7 +27,7 @@ def make_standalone(
 ) -> Guest:
     """Write key and data of a contributor that trains for every task. It is not started yet."""
     folder = layout.worker(f"standalone-{number}")
-    data, consent = folder / "data.npz", Consent(is_any_task=True)
+    data, consent = folder / "data.npz", Consent(is_any_task=True, is_private_only=False)
     config = SiteConfig(folder, tuple(urls), data=SiteData.of(data), consent=consent)
     guest = _make_guest(layout, plan, key, config, WORKER)
     train, _ = load_digits_split(TEST_ROWS)

@@ -110,6 +110,7 @@ class AssignedJobs:
                 agent.log.note_submitter(asked.job, submitter)
                 agent.check_submitter(submitter, is_task=False)
                 await agent.open_table()
+            agent.table().check_private(None)
             await trio.to_thread.run_sync(check_blobs, asked.inputs, blobs)
             made = await agent.in_turn(
                 asked, lambda: outbox.find(*place) or agent.once(asked, make)

@@ -7,6 +7,7 @@ no message of an error can carry a cell, a number of rows or a path outside.
 
 from typing import Final
 
+from compute.privacy.budget import MEANINGFUL_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed
 from p2p_aios.types.learning import SeatRefusal
@@ -19,6 +20,7 @@ PUBLIC: Final = {
     "submitter_not_allowed": "it does not train for this account",
     "task_not_approved": "its owner has rejected the task, or has withdrawn from it",
     "protection_too_weak": "it needs more protection; see `aios worker list`",
+    "task_not_private": f"it needs masks, or an ε of at most {MEANINGFUL_MAX}",
     "privacy_budget_spent": "its privacy budget does not allow another update with this noise",
     "unknown_partner": "it shares masks and noise only with contributors that its owner has named",
     "colluders_too_few": "it needs noise that withstands more colluders",

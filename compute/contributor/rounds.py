@@ -60,8 +60,8 @@ class RoundWork:
         version 2, it declines its seat.
 
         Raises Invalid: `blob_mismatch`, `order_unproven`, and as `Agent.admit` and `Orders`. For
-        other tasks also as `Agent.check_submitter`, `update_out_of_range`, and the codes of the
-        training itself.
+        other tasks also as `Agent.check_submitter`, `task_not_private`, `update_out_of_range`, and
+        the codes of the training itself.
         """
         agent = self._agent
         agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
@@ -86,7 +86,9 @@ class RoundWork:
                 agent.check_submitter(order.submitter, is_task=True)
                 if order.task is not None:
                     agent.consent.check_partners(asked.worker, order.task, order.group)
-            await agent.open_table(_table_of(asked))
+            table = await agent.open_table(_table_of(asked))
+            if agent.gate is None:  # Otherwise, the owner has seen the terms of this task.
+                table.check_private(asked.specification)
             prepare = partial(self._prepare, asked, blobs[0], demands, version)
             committed = await agent.in_turn(asked, prepare)
             agent.check_release(asked.task)

@@ -79,6 +79,8 @@ class RunningSite:
                 lines.append(f"trains for {self._describe_submitters()}")
         if JobKind.TRAIN in policy.kinds:
             lines.append(f"least protection {protection_text(consent.protection)}")
+            if not (consent.accepts_terms(None) or policy.needs_approval):
+                lines.append("trains only with masks, an ε or a privacy budget; see --protection")
         if policy.batches:
             lines.append(f"runs batches: {', '.join((TABLES_ONLY, *policy.batches.bases.names))}")
             lines.append("runs anybody's training jobs with these models, on rows that they bring")

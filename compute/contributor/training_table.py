@@ -16,12 +16,13 @@ from compute.contributor.outbox import storing
 from compute.contributor.refusals import NEUTRAL, refusal_for
 from compute.models.local_data import LocalData
 from compute.privacy.accounts import DataNames
-from compute.privacy.budget import PrivacyBudget, PrivacyCharge
+from compute.privacy.budget import MEANINGFUL_MAX, PrivacyBudget, PrivacyCharge
 from compute.privacy.consent import Consent
 from compute.training.trainer import RowSource, Trainer
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.units import Hash
 
@@ -71,6 +72,21 @@ class TrainingTable:
             return UsedData(self.name, rows.version, tuple(rows.list_columns(features)), rows.count)
         x = (rows if isinstance(rows, LocalData) else rows.plain()).x
         return UsedData(self.name, sha256(x.tobytes()), ("y", "x"), len(x))
+
+    def check_private(self, task: SubmitTask | None) -> None:
+        """task: as for `is_private_task`. A privacy budget gives an ε to every training.
+
+        Raises Invalid(`task_not_private`), Unavailable(`data_awaited`).
+        """
+        if self._consent.accepts_terms(task) or self.budget.limit is not None:
+            return
+        if self._rows is None:  # The data may bring a budget along.
+            raise Unavailable("data_awaited", "the contributor has not read its data yet")
+        raise Invalid(
+            "task_not_private",
+            f"the update would be public, without masks or an ε of at most {MEANINGFUL_MAX}; to "
+            "take part, join with a privacy budget (--epsilon), or agree with --protection noise",
+        )
 
     def use_rows(
         self,

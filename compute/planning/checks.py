@@ -22,6 +22,7 @@ from compute.features.api import (
 )
 from compute.features.document import FeaturesDocument, is_by_order
 from compute.planning.comparison import compare_sites
+from compute.planning.masking import round_rows
 from compute.planning.persons import ROW_GUARANTEE, note_persons
 from compute.planning.reading import DividedRows
 from compute.planning.request import TaskRequest
@@ -41,7 +42,7 @@ def check_copies(request: TaskRequest, tables: Sequence[LoadedTable], warn: OnWa
     would spend its ε twice.
     """
     wishes, sites = request.wishes, len(request.tables)
-    if len(tables) < 2 or (request.is_sample and not wishes.is_private):
+    if len(tables) < 2:
         return
     hashes = hash_contents(tables, request.label, wishes)
     public, private = hashes[-1], np.concatenate(hashes[:-1])
@@ -104,7 +105,7 @@ def note_doubts(
 
 
 def doubt_task(request: TaskRequest, features: FeaturesDocument, divided: DividedRows) -> list[str]:
-    """List the warnings that the model's card repeats. A private task judges only public rows."""
+    """List the warnings that the model's card repeats. With `is_test_only`, only of `test`."""
     wishes = request.wishes
     has_goal = bool(wishes.goal or request.start_from)
     doubts = [*divided.doubts, *doubt_table(features, divided.sample.table, has_goal)]
@@ -136,7 +137,7 @@ def count_rows(
             warn(f"{parts[0].path}: rows without a label are left out: {gaps:,}")
         if request.rows is None and wishes.shares_noise:
             warn("name the rows of a contributor with --rows: those beyond it do not add weight")
-        return [request.rows or parts[0].table.num_rows] * (request.contributors or 1)
+        return [request.rows or round_rows(parts[0].table.num_rows)] * (request.contributors or 1)
     for part in parts:
         if wishes.is_private and not is_by_order(features):
             _try_private(features, part, wishes.has_guarantee, warn)
@@ -176,8 +177,7 @@ def _try_private(
 
 def _stands_in(request: TaskRequest, tables: Sequence[LoadedTable]) -> bool:
     """Whether the public table is also the sample, and so says nothing of private rows."""
-    is_possible = request.is_sample and request.wishes.is_private
-    return is_possible and tables[0].table.equals(tables[-1].table)
+    return request.is_sample and tables[0].table.equals(tables[-1].table)
 
 
 def _object(request: TaskRequest, overlap: str, warn: OnWarning) -> None:

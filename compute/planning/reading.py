@@ -45,7 +45,7 @@ class DividedRows:
     """One for each contributor, or the sample. No test row is among them."""
     test: LoadedTable
     sample: LoadedTable
-    """The rows that decide the features. In a private task, these are only the public ones."""
+    """The rows that decide the features. If `is_test_only`, these are the public ones."""
     doubts: Sequence[str] = ()
     """Warnings about the way in which they were divided."""
 
@@ -66,11 +66,12 @@ def read_tables(
     sources = dict(zip(names, request.tables, strict=True))
     if request.test is not None:
         sources[_TEST] = request.test
-    elif wishes.is_private:
+    elif request.is_test_only:
+        when = "" if request.is_sample else "with --masked or --epsilon, "
         raise Invalid(
             "wish_malformed",
-            "with --masked or --epsilon, name a table that may become public with --test: the test "
-            "rows and the features come only from it",
+            f"{when}name a table that may become public with --test: the test rows and the "
+            "features come only from it",
         )
     purpose = TablePurpose(texts=frozenset(form.texts if form else ()), label=request.label)
     if earlier is not None:
@@ -81,11 +82,11 @@ def read_tables(
 
         tables, compared = read_strictly(sources, request.reading, purpose)
     else:
-        tables = compared = _read_alike(sources, request.reading, purpose, wishes.is_private)
+        tables = compared = _read_alike(sources, request.reading, purpose, request.is_test_only)
     if form is not None:
         private = sites if wishes.is_private and not request.is_sample else 0
         tables = compared = [form.gather(own, n < private) for n, own in enumerate(tables)]
-    chosen = tables[-1 if wishes.is_private else 0]
+    chosen = tables[-1 if request.is_test_only else 0]
     known = {column_key(name) for name in chosen.table.column_names}
     for name, loaded in zip(sources, tables, strict=True):
         warn_of_reading(loaded, warn)
@@ -100,14 +101,14 @@ def read_tables(
 
 
 def _read_alike(
-    sources: Mapping[str, Any], options: TableOptions, purpose: TablePurpose, is_private: bool
+    sources: Mapping[str, Any], options: TableOptions, purpose: TablePurpose, is_test_only: bool
 ) -> list[LoadedTable]:
     """Read the same columns as codes everywhere: a table with only 1.10 seems to have numbers."""
     tables = {
         name: load_rows(rows, options, name, purpose=purpose) for name, rows in sources.items()
     }
     codes = find_kept(
-        [own.table for name, own in tables.items() if name == _TEST or not is_private]
+        [own.table for name, own in tables.items() if name == _TEST or not is_test_only]
     )
     purpose = replace(purpose, codes=purpose.codes | codes)
     for name, loaded in tables.items():
@@ -129,7 +130,7 @@ def divide_rows(request: TaskRequest, tables: list[LoadedTable], keeps_order: bo
         pairs = _hold_back_all(request, tables, doubts.append)
         parts, tests = [rest for rest, _ in pairs], [held for _, held in pairs if len(held.table)]
     if request.is_sample:
-        return DividedRows(parts, tests[0], tests[0] if wishes.is_private else parts[0], doubts)
+        return DividedRows(parts, tests[0], tests[0])
     if len(parts) == 1:
         parts = _deal(parts[0], request.contributors or 1, wishes)
     if (per := wishes.per) is not None:

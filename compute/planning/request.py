@@ -15,7 +15,7 @@ class TaskRequest:
     label: str
     wishes: TaskWishes
     test: Any = field(default=None, repr=False)
-    """Like one of `tables`. None: rows of `tables` are held back."""
+    """Like one of `tables`. None: rows of `tables` are held back, unless `is_test_only`."""
     test_share: float | None = None
     """Share of the rows that is held back."""
     contributors: int | None = None
@@ -29,6 +29,11 @@ class TaskRequest:
     these very tables, and all belong to the user."""
     rows: int | None = None
     """With a sample: about how many a contributor has. None: as many as the sample."""
+
+    @property
+    def is_test_only(self) -> bool:
+        """Whether the features and all else that the task publishes come only from `test`."""
+        return self.is_sample or self.wishes.is_private
 
     @property
     def code(self) -> tuple[str, ...]:

@@ -66,7 +66,7 @@ def plan_request(request: TaskRequest, warn: OnWarning) -> tuple[TaskPlan, Divid
     check_copies(request, compared, warn)
     divided = divide_rows(request, tables, planner.keeps_order)
 
-    fitted = fit_sample(divided.sample, label, wishes, start)
+    fitted = fit_sample(divided.sample, label, wishes, start, is_public=request.is_test_only)
     note_doubts(request, fitted.document, compared, divided.test, warn)
     rows = count_rows(request, fitted.document, divided.parts, warn)
 
@@ -86,7 +86,8 @@ def plan_task(
     start: TrainedModel | None = None,
 ) -> TaskPlan:
     """Steps 3 to 5 alone, for simulations whose rows are divided already. See `choose_task`."""
-    return choose_task(fit_sample(sample, label, wishes, start), test, rows, wishes, start)
+    fitted = fit_sample(sample, label, wishes, start, is_public=wishes.is_private)
+    return choose_task(fitted, test, rows, wishes, start)
 
 
 def fit_sample(
@@ -94,8 +95,13 @@ def fit_sample(
     label: str,
     wishes: TaskWishes,
     start: TrainedModel | None = None,
+    *,
+    is_public: bool = False,
 ) -> FittedFeatures:
-    """Steps 3 and 4. An earlier model brings its features. Raises Invalid as `choose_features`."""
+    """Steps 3 and 4. An earlier model brings its features. Raises Invalid as `choose_features`.
+
+    is_public: whether the sample is the test table, which need not name its persons.
+    """
     if start is not None:
         return FittedFeatures(start.features, {})
     planner = planner_for(wishes)
@@ -109,7 +115,7 @@ def fit_sample(
         groups=wishes.groups,
         positive=wishes.positive,
         threshold=wishes.threshold,
-        person=person_in(sample, wishes.person) if wishes.is_private else wishes.person,
+        person=person_in(sample, wishes.person) if is_public else wishes.person,
     )
     with locating(sample) as typed:
         cells = plain_types(typed) if wishes.reads_types else typed

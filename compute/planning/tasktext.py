@@ -51,7 +51,8 @@ test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or: test_sh
 
 # More that a task can say. A chain needs version 2 of learning for it, and for features.
 # name = "digits"             # of the task and its model
-# protection = "default"      # of single rows; or "none", "clip=4,noise=0.5", "epsilon=8"
+# protection = "epsilon=8"    # of single rows; or "default", "clip=4,noise=0.5", "none".
+#                             # Without an ε or masks, only contributors who agree take part.
 # contributors = ["aios1..."] # only these take part; or [{{ address = "aios1...", rows = 500 }}]
 # patience = 3                # stop after so many rounds without a better model
 # mitigation = "reweighing"   # or "penalty", if the features name groups: see --group

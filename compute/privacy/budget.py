@@ -24,6 +24,7 @@ from compute.privacy.accounts import (
 )
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.privacy import (
     DEFAULT_DELTA,
     DELTA_ONE,
@@ -62,6 +63,11 @@ def epsilon_for(noise: float, passes: int, delta: float = DELTA) -> float:
 
 def is_meaningful(guarantee: Guarantee | None) -> bool:
     return guarantee is not None and guarantee.epsilon <= MEANINGFUL_MAX * FIXED_ONE
+
+
+def is_private_task(task: SubmitTask | None) -> bool:
+    """Whether masks or an ε hide its updates. None: a job, or a task that states no such terms."""
+    return task is not None and (task.masking is not None or is_meaningful(task.guarantee))
 
 
 def qualify_epsilon(epsilon: float) -> str:

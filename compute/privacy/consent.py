@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from compute.privacy.budget import DELTA, limit_of
+from compute.privacy.budget import DELTA, is_private_task, limit_of
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
@@ -53,6 +53,9 @@ class Consent:
     """Shared noise must withstand at least so many of them."""
     delta: float = DELTA
     """Of the budget `epsilon_max`."""
+    is_private_only: bool = True
+    """Whether it trains only with masks, an ε, a privacy budget, or the approval of the task. An
+    owner who sets `dp_sgd` to None has agreed to less."""
 
     @property
     def protection(self) -> Protection:
@@ -87,6 +90,10 @@ class Consent:
                 "--protection, --clip and --noise",
             )
         return DpSgd.of(asked)
+
+    def accepts_terms(self, task: SubmitTask | None) -> bool:
+        """Whether it would train for this task without a privacy budget, and without asking."""
+        return is_private_task(task) or not self.is_private_only or self.dp_sgd is None
 
     def check_submitter(self, owner: Address, submitter: Address, *, is_task: bool) -> None:
         """Raises Invalid(`submitter_not_allowed`)."""

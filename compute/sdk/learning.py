@@ -81,8 +81,15 @@ __all__ = [
 BUDGETS_MAX: Final = 64
 FEATURES_FILE: Final = "features.json"
 HELD_FILE: Final = "test-rows.parquet"
-REST_FILE: Final = "training-rows.parquet"
 NO_WISHES: Final = TaskWishes()
+_PROTECTIONS: Final = (
+    "is not chosen, and updates can reveal the rows behind them: give --epsilon for a guarantee, "
+    "--masked to publish only their sums, or else --protection default or --protection none"
+)
+_UNPROTECTED: Final = (
+    "is not chosen, and a recommendation has no differential privacy: give --masked to publish "
+    "only the sums of its updates, or else --protection none"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,9 +144,11 @@ def draft_task(
 ) -> TaskDraft:
     """Plan a task that learns the column `label`. Raises Invalid as `plan_request`.
 
-    sample: rows like those of the contributors. test: the rows that become public. rows: about how
-    many a contributor has; by default as the sample. contributors: the only ones that take part.
-    purpose: for the people who approve the task. table: which one of each site's tables.
+    sample: rows like those of the contributors. They are only counted, and compared with `test`.
+    wishes: must choose `epsilon`, `masked` or `protection`. test: the rows that become public, and
+    that decide the features. rows: about how many a contributor has; by default as the sample, to
+    two digits. contributors: the only ones that take part. purpose: for the people who approve the
+    task. table: which one of each site's tables.
     """
     request = TaskRequest((sample,), label, wishes, test, reading=reading, rows=rows)
     plan, task, _ = _plan(request, contributors, on_warning)
@@ -165,31 +174,24 @@ def write_task(
 ) -> TaskFiles:
     """As `draft_task`, but write a task file, with its features beside it.
 
-    Without `test`, rows of the sample are held back, and both parts are written, too. No file is
-    written if one is refused: Invalid(`file_exists`), Invalid(`output_is_input`).
+    A `test` that is no file is written there, too. No file is written if one is refused:
+    Invalid(`file_exists`), Invalid(`output_is_input`).
     """
     from compute.features.api import format_features
 
     file = Path(file)
-    if file.name in ("", FEATURES_FILE, HELD_FILE, REST_FILE):
+    if file.name in ("", FEATURES_FILE, HELD_FILE):
         raise Invalid("output_is_input", "--out is the name of the task file, such as task.toml")
     on_warning("the test rows and the features become public when you submit this task")
     request = TaskRequest((sample,), label, wishes, test, reading=reading, rows=rows)
     planned, task, divided = _plan(request, contributors, on_warning)
     task = with_request(task, purpose, table)
-    (loaded,), held = divided.parts, divided.test
-    choices, source = planned.choices, (HELD_FILE, DEFAULT_OPTIONS)
+    source = HELD_FILE, DEFAULT_OPTIONS
     files = {file.with_name(FEATURES_FILE): format_features(planned.features)}
     if isinstance(test, str | os.PathLike):
         source = os.path.relpath(Path(test).resolve(), file.parent.resolve()), reading
     else:
-        files[file.with_name(HELD_FILE)] = _pack(held)
-    if test is None:
-        files[file.with_name(REST_FILE)] = _pack(loaded)
-        choices += (
-            f"test rows: {held.table.num_rows:,} are held back; if you contribute the sample, use "
-            f"{REST_FILE}, which has the others (--test)",
-        )
+        files[file.with_name(HELD_FILE)] = _pack(divided.test)
     files[file] = format_task(planned, task, wishes, FEATURES_FILE, *source).encode()
     inputs = [Path(given) for given in (sample, test) if isinstance(given, str | os.PathLike)]
     for path, content in files.items():
@@ -199,7 +201,7 @@ def write_task(
     for path, content in files.items():
         with open_result(path) as stream:
             stream.write(content)
-    return TaskFiles(tuple(files), choices)
+    return TaskFiles(tuple(files), planned.choices)
 
 
 async def load_task(
@@ -445,15 +447,17 @@ def _plan(
     from compute.planning.steps import plan_request
 
     wishes = request.wishes
-    if wishes.masked and not named and request.test is not None:  # The lack of a test comes first.
-        raise wrong_wish("masked", "needs the address of each --contributor")
+    if request.test is not None:  # The lack of a test comes first.
+        if wishes.masked and not named:
+            raise wrong_wish("masked", "needs the address of each --contributor")
+        if wishes.protection is None and not wishes.is_private:
+            raise wrong_wish("protection", _UNPROTECTED if wishes.per else _PROTECTIONS)
     if request.reading.missing and not wishes.missing:
         wishes = replace(wishes, missing=request.reading.missing)
     request = replace(request, wishes=wishes, contributors=len(named), is_sample=True)
     plan, divided = plan_request(request, on_warning)
     check_contributors(task := make_task(plan, named))
-    rows = request.rows or divided.parts[0].table.num_rows
-    estimate = f"planned for {rows:,} rows at each contributor (--rows)"
+    estimate = f"planned for {plan.rows[0]:,} rows at each contributor (--rows)"
     return replace(plan, choices=(*plan.choices, estimate)), task, divided
 
 

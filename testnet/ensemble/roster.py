@@ -3,12 +3,16 @@
 Each runs a module of AIOS with the current Python interpreter. PATH is not used.
 """
 
+import json
 import os
+from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from compute.cluster.environment import LEAN_START
 from compute.studies.registry import KINDS
 from p2p_aios.system.children import child_environment, python_command
+from p2p_aios.system.files import replace_file
 from p2p_aios.system.process import ONE_THREAD
 from testnet.ensemble.ensemble import Stages
 from testnet.ensemble.service import ServiceSpec
@@ -103,9 +107,21 @@ def worker_service(
         from testnet.ensemble.old_workers import convert_worker
 
         settings = convert_worker(layout, plan, worker)
+    elif not plan.has_tables:
+        _open_digits(folder / SITE_FILE)
     program = program or ((*HOSTILE_WORKER, ATTACK) if worker.is_hostile else WORKER)
     argv = (*program, "join", *settings, "--key", str(folder / "key.pem"), "--json")
     return _service(layout, plan, worker.name, argv, _worker_modules(plan))
+
+
+def _open_digits(file: Path) -> None:
+    """Up to 0.15.0, a worker's file did not have to say that its public digits need no ε."""
+    with suppress(OSError, ValueError, LookupError, TypeError):  # The worker reports such a file.
+        config = json.loads(file.read_bytes())
+        has_digits = config["data"]["tables"] == {"main": "./data.npz"}
+        if has_digits and "is_private_only" not in config["consent"]:
+            config["consent"]["is_private_only"] = False
+            replace_file(file, f"{json.dumps(config, indent=1)}\n".encode())
 
 
 def _worker_modules(plan: Plan) -> tuple[str, ...]:

@@ -37,6 +37,7 @@ def site_of(layout: Layout, plan: Plan, worker: WorkerPlan) -> SiteConfig:
         rows_min=1,  # the digits are public, and a worker may have few
         modules=frozenset(plan.modules),
         bases=AllowedBases(plan.bases),
+        is_private_only=False,
     )
     return SiteConfig(
         layout.worker(worker.name),

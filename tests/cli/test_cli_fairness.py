@@ -56,7 +56,8 @@ def aios(run, node, keys, tmp_path, monkeypatch):
 
     aios(
         "learn new --like sample.csv --test test.csv --label approved --name loans --group sex "
-        "--mitigation reweighing --model logistic --rounds 2 --epochs 3 --rate 0.03"
+        "--mitigation reweighing --model logistic --rounds 2 --epochs 3 --rate 0.03 "
+        "--protection default"
     )
     node.call(register_worker, node.backend)
     sent = aios("learn submit task.toml --key alice --no-wait --json")

@@ -9,7 +9,6 @@ import pytest
 
 from compute.export.descriptions import short_address
 from compute.features.encoding import read_features
-from compute.planning.split import hold_back
 from compute.planning.steps import plan_task
 from compute.planning.task import make_task
 from compute.planning.taskfile import read_task
@@ -45,7 +44,12 @@ def tables(tmp_path, monkeypatch):
 
 
 def new(run, *options, label="plan"):
-    return run("learn", "new", "--like", "mine.csv", "--label", label, *options)
+    """With test rows and a protection, unless the options name them."""
+    words = " ".join(options)
+    test = () if "--test" in words else ("--test", "test.csv")
+    is_chosen = any(flag in words for flag in ("--protection", "--epsilon", "--masked"))
+    protection = () if is_chosen else ("--protection", "default")
+    return run("learn", "new", "--like", "mine.csv", "--label", label, *test, *protection, *options)
 
 
 def edit(old, text):
@@ -73,11 +77,34 @@ def test_the_file_is_the_planned_task(run, label, options):
     made = new(run, *flags, label=label)
     assert made.err.startswith("the test rows and the features become public")
     assert "left out: 'customer_id': an identifier" in made.out
-    train, test = hold_back(read_table(Path("mine.csv")), label)
-    planned = plan_task(train, test, label, [len(train)], parse_wishes(**options))
+    test = read_table(Path("test.csv"))
+    planned = plan_task(test, test, label, [len(TRAIN)], parse_wishes(**options))
     draft = read_task(Path("task.toml"))
     assert (draft.task, set(draft.uploads)) == (planned.task, set(planned.uploads))
-    assert read_table(Path("training-rows.parquet"))["age"].equals(train["age"])
+
+
+@pytest.mark.parametrize(
+    ("options", "way_on"),
+    [
+        ("--like mine.csv --label plan", "may become public with --test"),
+        ("--like mine.csv --label plan --protection none", "may become public with --test"),
+        ("--label plan --epsilon 1", "may become public with --test"),
+        ("--test test.csv --label plan", "give --epsilon for a guarantee"),
+        ("--test test.csv --recommend plan --per age", "or else --protection none"),
+    ],
+)
+def test_neither_the_public_rows_nor_the_protection_have_a_default(run, options, way_on):
+    assert way_on in run("learn", "new", *options.split()).err
+    assert {*map(str, Path().glob("*.*"))} == {"mine.csv", "test.csv"}
+
+
+def test_a_task_has_nothing_of_the_sample_but_its_rounded_size(run):
+    Path("mine.csv").write_text(Path("mine.csv").read_text().replace("senior", "secret"))
+    pyarrow.csv.write_csv(read_table(Path("mine.csv"))[:234], "mine.csv")
+    assert new(run, *NAMED).code == 0
+    alone = "--test test.csv --label plan --rows 230 --protection default -o alone/task.toml"
+    assert run("learn", "new", *alone.split(), *NAMED).code == 0
+    assert read_task(Path("task.toml")) == read_task(Path("alone/task.toml"))
 
 
 @pytest.mark.parametrize(
@@ -91,7 +118,6 @@ def test_the_file_is_the_planned_task(run, label, options):
 def test_a_private_file_is_the_planned_task_and_has_nothing_of_the_sample(run, options):
     flags = [f"--{k.replace('_', '-')}" + f"={v}" * (v is not True) for k, v in options.items()]
     flags += NAMED
-    assert "may become public with --test" in new(run, *flags).err
     Path("mine.csv").write_text(Path("mine.csv").read_text().replace("senior", "secret"))
     assert new(run, *flags, "--test=test.csv", "--rows=1234").code == 0
     test, wishes = read_table(Path("test.csv")), parse_wishes(**options)
@@ -114,7 +140,6 @@ def test_the_file_of_named_sites_has_short_rounds(run):
 def test_the_file_keeps_how_its_test_rows_are_read(run):
     Path("test.csv").write_text(Path("test.csv").read_text().replace('"senior"', "secret"))
     Path("there").mkdir()
-    assert "test.csv, line" in new(run, "--test", "test.csv").err
     assert new(run, "--test", "test.csv", "--missing", "secret", "-o", "there/t.toml").code == 0
     written = tomllib.loads(Path("there/t.toml").read_text())
     assert written["test_file"] == "../test.csv"
@@ -147,7 +172,7 @@ def test_the_file_keeps_how_its_test_rows_are_read(run):
         ("--rows 999999999", "a contributor can have at most"),
         ("--hidden 9999,9999", "model_too_large"),
         ("-o mine.csv", "output_is_input"),
-        ("-o test.csv", "file_exists"),
+        ("-o test.csv", "output_is_input"),
     ],
 )
 def test_a_wrong_wish_writes_nothing(run, options, message):
@@ -159,7 +184,8 @@ def test_a_wrong_wish_writes_nothing(run, options, message):
 
 def test_no_note_about_a_column_that_is_not_used(run):
     codes = pyarrow.array(["x", *map(str, range(299))])
-    pyarrow.csv.write_csv(TRAIN.append_column("ticket", codes), "mine.csv")
+    for name in ("mine.csv", "test.csv"):
+        pyarrow.csv.write_csv(TRAIN.append_column("ticket", codes), name)
     assert "no plain number" not in new(run, "--kind", "ticket=ignore").err
     assert "no plain number" in new(run, "--kind", "ticket=text", "--force").err
 
@@ -197,6 +223,7 @@ def test_a_regression_is_cancelled_and_continued(run, node):
     node.call(register_worker, node.backend)
     new(run, "--test", "test.csv", "--protection", "none", label="age")
     id, said = submit(run)
+    assert "declines it unless its owner has agreed" in said
     assert said.index("public test rows: ") < said.index("this locks")
     assert f"can take part: {short_address(WORKER.address)}" in said
     task, data = bytes.fromhex(id), data_of(read_features(Path("features.json")), TRAIN)

@@ -10,7 +10,7 @@ from compute.planning.split import hold_back, persons_of
 from compute.planning.steps import plan_request
 from compute.planning.wishes import TaskWishes
 from compute.sdk.fairness import draft_standard
-from compute.sdk.learning import HELD_FILE, REST_FILE, write_task
+from compute.sdk.learning import write_task
 from p2p_aios.errors import Invalid
 from testnet.trials.preparation import prepare_training
 from testnet.trials.request import TrainingRequest
@@ -56,11 +56,11 @@ def test_spellings_are_one_person_and_each_gap_is_another():
         hold_back(pa.table(visits(0, 3)), "pain", person=PERSON)
 
 
-def test_a_task_file_holds_back_whole_persons_in_a_new_folder(tmp_path):
-    folder = tmp_path / "tasks" / "pain"
-    write_task(folder / "task.toml", visits(0, 50), "pain", BY_PERSON)
-    rest, held = ({*pd.read_parquet(folder / name)[PERSON]} for name in (REST_FILE, HELD_FILE))
-    assert (len(held), rest & held) == (10, set())
+@pytest.mark.parametrize("hidden", [[], [PERSON]])
+def test_the_public_rows_of_a_task_need_not_name_their_persons(tmp_path, hidden):
+    folder, wishes = tmp_path / "tasks" / "pain", TaskWishes(person=PERSON, protection="none")
+    public = pa.table(visits(50, 70)).drop_columns(hidden)
+    write_task(folder / "task.toml", visits(0, 50), "pain", wishes, test=public)
     assert PERSON not in (folder / "features.json").read_text()
 
 

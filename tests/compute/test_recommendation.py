@@ -112,10 +112,10 @@ def test_what_cannot_work_is_refused(wishes, code):
 
 def test_a_task_file_is_the_planned_task(tmp_path):
     table, file = purchases(100), tmp_path / "task.toml"
-    write_task(file, table, "item", PER_USER)
     rest, held = hold_back(table, "item", per="user")
+    write_task(file, rest, "item", replace(PER_USER, protection="none"), test=held)
     assert (len(held), {*rest["user"].to_pylist()} & {*held["user"].to_pylist()}) == (60, set())
-    assert read_task(file).task == plan_task(rest, held, "item", [len(rest)], PER_USER).task
+    assert read_task(file).task == plan_task(held, held, "item", [len(rest)], PER_USER).task
     file.write_text(file.read_text().replace('protection = "none"', 'protection = "default"'))
     with pytest.raises(Invalid, match="protection_impossible"):
         read_task(file)

@@ -91,7 +91,8 @@ def by_adapting(folder):
 
 def by_task(folder):
     told = []
-    written = write_task(folder / "task.toml", folder / "all.csv", "y", on_warning=told.append)
+    rows, wishes = folder / "all.csv", TaskWishes(protection="default")
+    written = write_task(folder / "task.toml", rows, "y", wishes, test=rows, on_warning=told.append)
     return [*told, *written.choices], "\n".join(read_task(folder / "task.toml").warnings)
 
 
@@ -126,8 +127,15 @@ def folders(tmp_path_factory):
     return made
 
 
-@pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("warning", OF_ROWS | OF_FILES)
+@pytest.mark.parametrize(
+    ("warning", "way"),
+    [
+        (warning, way)
+        for warning in OF_ROWS | OF_FILES
+        for way in WAYS
+        if way is not by_task or warning not in ("repeats", "copies")  # It holds no rows back.
+    ],
+)
 def test_each_way_gives_each_warning_where_it_is_due(warning, way, folders):
     table, words = (OF_ROWS | OF_FILES)[warning]
     told, card = train(way, folders[table])

@@ -124,7 +124,7 @@ async def test_they_are_paid_without_a_secret_also_when_their_node_fails(
     profile = ("init", "partner", nodes[1], "--ca-file", ca_file, "--no-passphrase")
     await trio.to_thread.run_sync(aios, *profile)
     tables = [write_table(tmp_path / f"{n}.csv", rows) for n, rows in enumerate(divide_among(2))]
-    join = ("join", *nodes, "--allow-submitter", layout.wallet("treasury"))
+    join = ("join", *nodes, "--protection=noise", "--allow-submitter", layout.wallet("treasury"))
     with ExitStack() as stack:
         alone = stack.enter_context(running(home, "alone", *join, *tables[0]))
         folder = ("--folder", layout.examiner(EXAMINERS[0]))

@@ -60,6 +60,7 @@ class Machine:
     def joined(self, *options: str, program: Sequence[str] = WORKER) -> Iterator[None]:
         """`aios worker join`, from its registration until Ctrl-C."""
         command = ["join", "--data", str(self.folder / "mine.npz"), "--key", "carol", "--json"]
+        command.append("--protection=noise")
         process = subprocess.Popen(
             [sys.executable, *program, *command, *options],
             env={**os.environ, **self.aios.variables},

@@ -114,10 +114,17 @@ def test_the_page_names_all_that_is_public():
 
 
 async def test_tables_in_memory_give_the_task_of_their_files(capsys):
-    draft = learning.draft_task("sample.csv", "plan", test="test.csv")
-    assert learning.draft_task(TRAIN, "plan", test=TEST) == draft
+    wishes = learning.TaskWishes(protection="default")
+    with pytest.raises(Invalid, match="--protection is not chosen"):
+        learning.draft_task(TRAIN, "plan", test=TEST)
+    with pytest.raises(Invalid, match="may become public with --test"):
+        learning.write_task("task.toml", TRAIN, "plan", wishes)
+    draft = learning.draft_task("sample.csv", "plan", wishes, test="test.csv")
+    assert learning.draft_task(TRAIN, "plan", wishes, test=TEST) == draft
     warnings = []
-    written = learning.write_task("task.toml", TRAIN, "plan", test=TEST, on_warning=warnings.append)
+    written = learning.write_task(
+        "task.toml", TRAIN, "plan", wishes, test=TEST, on_warning=warnings.append
+    )
     assert [path.name for path in written.paths] == [
         "features.json",
         "test-rows.parquet",

@@ -77,7 +77,7 @@ async def test_a_contributor_trains_from_a_file_without_the_libraries_of_a_node(
     table.to_csv(tmp_path / "mine.csv.gz", index=False)
     async with open_rig(tmp_path) as rig, trio.open_nursery() as nursery:
         line = f"worker join --rpc {rig.urls[0]} --data mine.csv.gz --label digit --allow-any-task"
-        command = [*PYTHON, "-c", CONTRIBUTOR, *line.split()]
+        command = [*PYTHON, "-c", CONTRIBUTOR, *line.split(), "--protection=noise"]
         process = await nursery.start(partial(trio.run_process, command, **mac))
         await rig.until(lambda: rig.read(read_worker, CAROL.address), pause_s=0.3)
         assert rig.solo.blobs.has(await rig.until_seat(await rig.submit(), "update"))

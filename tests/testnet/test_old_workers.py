@@ -46,6 +46,16 @@ def test_a_worker_of_digits_gets_a_file_that_moves_with_its_testnet(tmp_path, st
     assert config == usual
 
 
+@pytest.mark.parametrize("table", ["./data.npz", "./patients.csv"])
+def test_only_the_digits_of_an_earlier_testnet_need_no_epsilon(tmp_path, start, table):
+    create(layout := layout_at(tmp_path), Wish(1, 1))
+    stored = json.loads((file := layout.worker("worker-0") / SITE_FILE).read_text())
+    del stored["consent"]["is_private_only"]
+    file.write_text(json.dumps(stored | {"data": {"tables": {"main": table}}}))
+    config, usual = start(layout)
+    assert (config == usual) == config.consent.accepts_terms(None) == (table == "./data.npz")
+
+
 def test_the_stored_options_of_a_training_hold(tmp_path, start):
     options = ["--protection", "none", "--any-partner", "--device", "cpu"]
     config, usual = start(create_old(tmp_path, [options], batches=("a/*",), modules=("n:Net",)))

@@ -36,6 +36,7 @@ UNREADABLE_S: Final = 30.0
 UNSERVED: Final = SeatRefusal(NEUTRAL.code, "its table cannot serve this task", is_final=True)
 """It tells something about the rows, so it needs an approval."""
 ANY_MASKS: Final = "It names no sites, so the submitter could hold all other masks."
+NOT_PRIVATE: Final = "It has neither masks nor an ε that protects rows."
 ONLY_PARTNERS: Final = (
     "The task names no sites. An update leaves only if each other site of its group is a "
     "--partner. If a round puts anybody else there, this site declines the rest of the task."
@@ -199,6 +200,9 @@ class RequestedTask:
             leaves += " The updates may reveal single rows."
         if names_nobody and has_partners:
             leaves += f" {ONLY_PARTNERS}"
+        concerns = ANY_MASKS if names_nobody and not has_partners else ""
+        if not agent.consent.accepts_terms(spec) and agent.table(spec.table).budget.limit is None:
+            concerns = NOT_PRIVATE  # So no standing rule approves it.
         return SiteRequest(
             agent.chain_id,
             agent.address,
@@ -215,5 +219,5 @@ class RequestedTask:
             is_masked=masks is not None,
             guarantee=guarantee,
             policies=spec.policies.contracts if spec.policies else (),
-            concerns=ANY_MASKS if names_nobody and not has_partners else "",
+            concerns=concerns,
         )

@@ -52,15 +52,19 @@ TableArgument = Annotated[
 
 @spread
 def new(
-    like: Annotated[
-        Path, typer.Option(metavar="TABLE", help="A sample of rows like those of the contributors.")
-    ],
     options: TaskOptions,
     reading: TableReading,
     label: Annotated[str | None, typer.Option(metavar="COLUMN", help=LABEL_HELP)] = None,
     test: Annotated[
         Path | None,
-        typer.Option(metavar="TABLE", help="Test rows. Default: a fifth of the sample."),
+        typer.Option(metavar="TABLE", help="Rows that become public, and decide the features."),
+    ] = None,
+    like: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="TABLE",
+            help="A sample of a contributor's rows, to count and compare. Default: the test rows.",
+        ),
     ] = None,
     rows: Annotated[
         int | None,
@@ -86,12 +90,13 @@ def new(
 ) -> None:
     """Write a task file that learns a column of a table, with its features and test rows.
 
-    It prints what it has chosen. Nothing is sent yet.
+    It needs --test, and a choice of --epsilon, --masked or --protection. It prints what it has
+    chosen. Nothing is sent yet.
 
     \b
-    aios learn new --like sample.csv --label income
-    aios learn new --like sample.csv --label price --test public.csv --epsilon 8
-    aios learn new --like visits.csv --recommend item --per user
+    aios learn new --test public.csv --label income --rows 10000 --epsilon 8
+    aios learn new --test public.csv --label price --like mine.csv --protection default
+    aios learn new --test visits.csv --recommend item --per user --protection none
     """
     from compute.sdk.learning import write_task
 
@@ -104,7 +109,7 @@ def new(
         warn(text)
 
     written = write_task(
-        out, like, label, wishes, test=test, rows=rows, reading=reading.options(),
+        out, like or test, label, wishes, test=test, rows=rows, reading=reading.options(),
         contributors=[checked(parse_owner)(site, MemberRole.SITE) for site in named or ()],
         may_replace=may_replace, on_warning=tell, purpose=purpose, table=site_table,
     )  # fmt: skip
@@ -121,7 +126,9 @@ def new(
 
 @spread
 def features(
-    sample: TableArgument,
+    sample: Annotated[
+        Path, typer.Argument(metavar="TABLE", help="Public rows, such as the task's test rows.")
+    ],
     label: LabelColumnOption,
     options: FeatureOptions,
     reading: TableReading,
@@ -130,13 +137,13 @@ def features(
         bool, typer.Option("--force", help="Replace a file with other features.")
     ] = False,
 ) -> None:
-    """Choose from a sample how the columns of a table become the inputs of a model.
+    """Choose from public rows how the columns of a table become the inputs of a model.
 
     The result is for a task file, for its contributors, and for all who use the model. So it is
     public, and this command says what it reveals.
 
     \b
-    aios learn features sample.csv --label income -o features.json
+    aios learn features public.csv --label income -o features.json
     aios learn features wine.csv --label quality --goal classification --kind batch=ignore
     """
     from compute.features.api import CATEGORY_ROWS_MIN

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from compute.planning.api import describe_masking, describe_protection
+from compute.privacy.budget import MEANINGFUL_MAX, is_private_task
 from p2p_aios.cli.learn.options import PurposeOption, SiteTableOption
 from p2p_aios.cli.learn.rounds import some_of, tell_rounds
 from p2p_aios.cli.learn.sites import ask_private, describe_sites, site_name
@@ -226,6 +227,11 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool = Fal
         for address, rounds in partly.items()
     ]
     warn(f"can take part: {some_of(able) or 'nobody'}")
+    if able and not is_private_task(task):
+        warn(
+            f"this task has neither masks nor an ε of at most {MEANINGFUL_MAX}, so a contributor "
+            "declines it unless its owner has agreed to that"
+        )
     if able and task.features is not None and not is_private:
         warn("their columns are not known yet: one that lacks a column declines in the first round")
     by_obstacle: dict[str, list[str]] = defaultdict(list)

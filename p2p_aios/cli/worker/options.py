@@ -72,6 +72,7 @@ class ChainOptions:
 
 
 class LeastProtection(StrEnum):
+    PRIVATE = "private"
     NOISE = "noise"
     NONE = "none"
 
@@ -114,10 +115,11 @@ class ConsentOptions:
     protection: Annotated[
         LeastProtection,
         Option(
-            help="The least protection of single rows that you accept: noise, as --clip and "
-            "--noise say, or none. With none, public updates may show your rows."
+            help="The least protection of single rows that you accept. noise: as --clip and "
+            "--noise say, which guarantees nothing. private: that, and masks, an ε or your privacy "
+            "budget. With noise or none, public updates may show your rows."
         ),
-    ] = LeastProtection.NOISE
+    ] = LeastProtection.PRIVATE
     clip: Annotated[
         float | None, Option(help="Largest influence of one row on a step. Default: 4.")
     ] = None
@@ -223,6 +225,7 @@ class ConsentOptions:
             partners=None if self.is_any_partner else partners,
             colluders=self.colluders,
             delta=Consent().delta if self.delta is None else self.delta,
+            is_private_only=self.protection is LeastProtection.PRIVATE,
         )
         consent.validate()
         return consent

@@ -110,7 +110,8 @@ class NetworkStory:
     async def train(self) -> str:
         _write_table(self._north.home / "sample.csv", 1)
         await self._north.run(
-            f"learn new --like sample.csv --label {LABEL} --name income --rounds {ROUNDS}"
+            f"learn new --test sample.csv --label {LABEL} --name income --rounds {ROUNDS} "
+            "--protection default"
         )
         await self._north.run("learn submit task.toml --key node/owner.pem --save model")
         return f"{ROUNDS} rounds on {ROWS:,} rows of an invented census"
@@ -169,7 +170,8 @@ class NetworkStory:
         await self._north.run(f"tx send {self._worker} 100 --key node/owner.pem")
         nodes = " ".join(f"--rpc https://{f.host.ip}:{RPC_PORT}" for f in self._founders)
         process = contributor.serve(
-            f"worker join {nodes} --data mine.csv --allow-submitter {self._owner}"
+            f"worker join {nodes} --data mine.csv --allow-submitter {self._owner} "
+            "--protection noise"
         )
         await self._testbed.until("the contributor is registered", self._is_registered)
         self._check("the contributor listens on no port", _listening(process))

@@ -87,6 +87,7 @@ SPEC = ModelSpec(ModelKind.LINEAR, (3, 2), Activation.RELU)
 PLAN = TrainingPlan(epochs=1, batch=8, learning_rate=100_000_000)
 BASE = write_parameters(initial_parameters(SPEC, b"agent"))
 KINDS = USUAL_KINDS
+AGREED = Consent(is_private_only=False)
 TERMS = Terms(CHAIN, nonce=3, fee=Amount(10), expires=Height(90))
 TRAIN = TrainRound(KEY.address, TERMS, TASK, 4, SPEC, PLAN, 1 << 26, cid_of(BASE))
 REVEAL = RevealRound(KEY.address, TERMS, TASK, 4, cid_of(BASE))
@@ -97,7 +98,7 @@ async def open_agent(
     folder: Path, data: LocalData, orders: Orders | None = None, **policy: Any
 ) -> AsyncIterator[Path]:
     """Path of a served agent's socket; one that believes whoever asks, unless `orders` are told."""
-    rules = replace(Policy(CHAIN, FEE_MAX, KINDS), **policy)
+    rules = replace(Policy(CHAIN, FEE_MAX, KINDS, AGREED), **policy)
     path = folder / "agent.sock"
     agent = Agent(KEY, rules, data, folder, orders)
     async with open_agent_socket(default_answers(agent), path):
@@ -321,6 +322,7 @@ async def test_the_data_serves_only_whom_its_owner_allows(
     has_job: bool,
 ) -> None:
     job = receipt_for(JobKind.TRAIN, TrainArguments(SPEC, PLAN), (BASE,))
+    consent = replace(consent, is_private_only=False)
     async with open_agent(tmp_path, tiny_data, Ordered(submitter), consent=consent) as path:
         for request, is_served in ((TRAIN, has_round), (job, has_job)):
             if is_served:
@@ -373,7 +375,7 @@ async def test_what_was_refused_keeps_no_memory(
 
 def test_registration_offers_what_the_policy_allows(tmp_path: Path, tiny_data: LocalData) -> None:
     home = Address(b"h" * 20)
-    agent = Agent(KEY, Policy(CHAIN, FEE_MAX, KINDS), tiny_data, tmp_path, None)
+    agent = Agent(KEY, Policy(CHAIN, FEE_MAX, KINDS, AGREED), tiny_data, tmp_path, None)
     offer = agent.offer(home, 2, WORKER_BOND)
     assert offer == RegisterWorker(home, 2, KINDS, WORKER_BOND, ())
     assert action_of(agent.sign_offer(TERMS, offer)) == offer

@@ -13,7 +13,16 @@ from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.requests import default_answers
 from compute.models.local_data import LocalData
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
-from tests.compute.contributor.test_agent import BASE, CHAIN, FEE_MAX, KEY, KINDS, TRAIN, ask
+from tests.compute.contributor.test_agent import (
+    AGREED,
+    BASE,
+    CHAIN,
+    FEE_MAX,
+    KEY,
+    KINDS,
+    TRAIN,
+    ask,
+)
 
 
 async def test_a_useless_grant_does_not_end_the_contributor(
@@ -40,7 +49,7 @@ async def test_a_useless_grant_does_not_end_the_contributor(
 async def test_it_trains_as_soon_as_it_can_read_the_data(
     tmp_path: Path, tiny_data: LocalData
 ) -> None:
-    agent = Agent(KEY, Policy(CHAIN, FEE_MAX, KINDS), None, tmp_path, None)
+    agent = Agent(KEY, Policy(CHAIN, FEE_MAX, KINDS, AGREED), None, tmp_path, None)
     path = tmp_path / "agent.sock"
     async with open_agent_socket(default_answers(agent), path):
         for _ in range(2):

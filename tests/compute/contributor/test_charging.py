@@ -68,7 +68,7 @@ def fill_disk(monkeypatch, folder):
 
 @pytest.mark.parametrize("asked", [asking.TRAIN, JOB], ids=["round", "job"])
 async def test_after_a_crash_at_any_write_it_is_charged_once(tmp_path, tiny_data, asked):
-    policy = Policy(asking.CHAIN, asking.FEE_MAX, asking.KINDS)
+    policy = Policy(asking.CHAIN, asking.FEE_MAX, asking.KINDS, asking.AGREED)
     cost, train = cost_of(policy.consent.protection, asking.PLAN.epochs), asking.TRAIN
     reveal = RevealRound(train.worker, train.terms, train.task, train.round, train.base)
 

@@ -43,7 +43,8 @@ from tests.rpc.world import ALICE, TASK, WORKER, register_worker
 
 UNIVERSITY = key("University")
 """It has signed nothing."""
-NAMED = Consent(frozenset({ALICE.address, UNIVERSITY.address}))
+ANYBODY = Consent(is_any_task=True, is_private_only=False)
+NAMED = Consent(frozenset({ALICE.address, UNIVERSITY.address}), is_private_only=False)
 ONE_ROUND = replace(TASK, base=cid_of(BASE), rounds=1, **LONG)
 TRAIN_JOB = SubmitJob(
     JobKind.TRAIN, (cid_of(BASE),), schema.encode(TrainArguments(TASK.model, TASK.plan)), AIOS, 1000
@@ -90,7 +91,7 @@ async def test_named_submitters_are_served_only_once_the_node_shows_the_signatur
 
 
 async def test_who_takes_any_task_needs_no_signature_and_logs_no_unsigned_submitter(tmp_path):
-    async with contributing(tmp_path, consent=Consent(is_any_task=True)) as (rig, node):
+    async with contributing(tmp_path, consent=ANYBODY) as (rig, node):
         node.withhold(task := await rig.solo.transactions.submit_own(ALICE, ONE_ROUND))
         node.change(TASKS, task, submitter=UNIVERSITY.address)
         await rig.until_seat(task, "commitment")
@@ -107,7 +108,7 @@ async def test_who_takes_any_task_needs_no_signature_and_logs_no_unsigned_submit
     ids=["too little noise", "noise without a clip", "a site twice"],
 )
 async def test_terms_that_the_ledger_would_refuse_get_no_update(tmp_path, caplog, terms, code):
-    async with contributing(tmp_path, consent=Consent(is_any_task=True)) as (rig, node):
+    async with contributing(tmp_path, consent=ANYBODY) as (rig, node):
         node.withhold(task := await rig.solo.transactions.submit_own(ALICE, ONE_ROUND))
         node.change(TASKS, task, spec=replace(ONE_ROUND, **terms))
         await rig.until(lambda: code in caplog.text or sent(rig, task))

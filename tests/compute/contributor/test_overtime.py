@@ -19,6 +19,7 @@ from compute.training.local import train_update
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.model import TrainingPlan
 from tests.compute.contributor.test_agent import (
+    AGREED,
     BASE,
     CHAIN,
     FEE_MAX,
@@ -58,7 +59,7 @@ async def test_a_training_outlives_its_call_but_not_its_window(
 ) -> None:
     monkeypatch.setattr(overtime, "LOOK_EVERY_S", 0.05)
     orders = Counting(world.source)
-    agent = Agent(KEY, Policy(CHAIN, FEE_MAX, KINDS), ROWS, tmp_path, orders)
+    agent = Agent(KEY, Policy(CHAIN, FEE_MAX, KINDS, AGREED), ROWS, tmp_path, orders)
     ends: list[str] = []
 
     def train() -> None:

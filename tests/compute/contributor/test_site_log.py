@@ -61,7 +61,7 @@ from tests.live.aios_here import AiosHere
 from tests.rpc.world import ALICE
 
 SOURCES = {path: path.read_text() for path in Path(contributor.__file__).parent.rglob("*.py")}
-POLICY = Policy(asking.CHAIN, asking.FEE_MAX, asking.KINDS)
+POLICY = Policy(asking.CHAIN, asking.FEE_MAX, asking.KINDS, asking.AGREED)
 BLOBS = (asking.BASE, write_shard(make_shard(np.zeros((4, 3), np.float32), np.arange(4) % 2)))
 EVALUATION = asking.receipt_for(JobKind.EVALUATE, EvaluateArguments(asking.SPEC), BLOBS)
 STANDING = asking.receipt_for(JobKind.STANDING, StandingArguments(ZERO_HASH, 0), ())

@@ -86,7 +86,7 @@ class Rig:
 
     @asynccontextmanager
     async def contributing(self, key=CAROL, urls=None):
-        consent = Consent(submitters=frozenset({ALICE.address}))
+        consent = Consent(submitters=frozenset({ALICE.address}), is_private_only=False)
         files = (self.folder / "mine.npz", self.folder / "worker")
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partial(contribute, urls or self.urls, key, *files, consent=consent))

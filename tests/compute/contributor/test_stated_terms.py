@@ -31,6 +31,9 @@ def test_only_the_owner_lowers_the_protection():
     none = ConsentOptions(protection=LeastProtection.NONE, functions=["nets:fit"])
     assert ConsentOptions().consent().protection == DEFAULT_PROTECTION
     assert (none.consent().protection, none.consent().modules) == (NO_PROTECTION, {"nets:fit"})
+    noise = ConsentOptions(protection=LeastProtection.NOISE)
+    for options, has_agreed in ((ConsentOptions(noise=2), False), (noise, True), (none, True)):
+        assert options.consent().accepts_terms(None) == has_agreed
     for unclear in (replace(none, noise=1), ConsentOptions(functions=["nets:fit"])):
         with pytest.raises(Invalid, match="clip_malformed"):
             unclear.consent()

@@ -75,7 +75,7 @@ class Clinics(Rig):
 
     async def ask(self, named=(), table="", **wishes):
         wished, sites = (
-            TaskWishes(**{"rounds": 2, "model": "linear"} | wishes),
+            TaskWishes(**{"rounds": 2, "model": "linear", "protection": "default"} | wishes),
             [s.address for s in named],
         )
         draft = draft_task(
@@ -189,7 +189,7 @@ async def test_approved_sites_share_their_noise_without_being_given_as_partners(
 
 
 async def test_after_a_withdrawal_even_a_committed_update_stays_here(tmp_path, caplog):
-    async with clinics(tmp_path, EAST) as rig:
+    async with clinics(tmp_path, EAST, consent=Consent(is_private_only=False)) as rig:
         await register_worker(rig.solo)
         rig.desk(EAST).add_rule(StandingRule(kinds=("train",)))
         await rig.ask()
@@ -199,6 +199,14 @@ async def test_after_a_withdrawal_even_a_committed_update_stays_here(tmp_path, c
         await rig.solo.act((WORKER, CommitUpdate(rig.task, 0, ZERO_HASH)))
         await rig.until(lambda: "approval was withdrawn" in caplog.text and rig.refusal(EAST))
         assert (set(rig.solo.blobs), rig.round().revealed) == (blobs, ())
+
+
+async def test_no_rule_approves_a_task_without_masks_or_an_epsilon_but_the_owner_can(tmp_path):
+    async with clinics(tmp_path, EAST) as rig:
+        rig.desk(EAST).add_rule(StandingRule(kinds=("train",)))
+        await rig.ask()
+        assert "neither masks nor an ε" in (await rig.approve(EAST)).concerns
+        await rig.until(lambda: rig.round() and any(s.commitment for s in rig.round().seats))
 
 
 async def test_it_declines_by_itself_only_if_no_row_is_the_cause(tmp_path):

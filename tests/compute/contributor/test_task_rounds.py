@@ -41,13 +41,14 @@ from p2p_aios.types.model import (
     RateSchedule,
     TrainingPlan,
 )
+from p2p_aios.types.privacy import Guarantee, least_noise
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection
-from p2p_aios.units import AIOS, Amount, Millis
+from p2p_aios.units import AIOS, FIXED_ONE, Amount, Millis
 from tests.compute.contributor.test_own_rows import DOCUMENT, GROUPED, write_clinic
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, GENESIS, TASK, VALIDATOR, WORKER
 
-STRICT = Consent(submitters=frozenset({ALICE.address}))
+STRICT = Consent(submitters=frozenset({ALICE.address}), is_private_only=False)
 OPEN = replace(STRICT, dp_sgd=None)
 USE = TableUse(left_out=("name",))
 PLAN = TrainingPlan(epochs=2, batch=16, learning_rate=10**8)
@@ -138,6 +139,23 @@ async def test_a_table_serves_each_task_with_its_features_and_protection(tmp_pat
     first, second = trainings
     assert (first.dp_sgd, first.plan, first.data.x.shape) == (DpSgd(), PLAN, (60, DOCUMENT.width))
     assert (second.dp_sgd, second.data.y.dtype) == (DpSgd(2, 0.5), np.float32)
+
+
+@pytest.mark.parametrize("epsilon_max", [None, 10**6])
+async def test_by_default_an_update_leaves_only_with_an_epsilon(tmp_path, trainings, epsilon_max):
+    def with_epsilon(epsilon):
+        guarantee = Guarantee(epsilon * FIXED_ONE)
+        noise = least_noise(guarantee, TASK.rounds * PLAN.epochs)
+        return {"guarantee": guarantee, "protection": replace(DEFAULT_PROTECTION, noise=noise)}
+
+    consent = Consent(STRICT.submitters, epsilon_max=epsilon_max)
+    async with staged(tmp_path, consent) as stage:
+        for terms in ({}, {"protection": DEFAULT_PROTECTION}, with_epsilon(21)):
+            refusal = (await stage.seat(**terms)).refusal
+            declined = refusal and (refusal.code, refusal.is_final)
+            assert declined == (None if epsilon_max else ("task_not_private", True))
+        assert len(trainings) == (3 if epsilon_max else 0)
+        assert (await stage.seat(**with_epsilon(20))).commitment
 
 
 async def test_without_protection_only_the_owners_own_limits_hold(tmp_path, trainings):

@@ -88,7 +88,9 @@ async def test_every_form_gives_the_same_task_and_tokens(base, planned, tmp_path
 @pytest.mark.parametrize(("text", "label"), [("prompt", "completion"), ("question", "answer")])
 def test_two_columns_can_be_named(base, planned, tmp_path, text, label):
     path = write(tmp_path / "chats.csv", lambda q, a: {text: q, label: a})
-    drafted = draft_task(path, label, TaskWishes(base=base, text=text), test=path)
+    drafted = draft_task(
+        path, label, TaskWishes(base=base, text=text, protection="none"), test=path
+    )
     assert drafted.task.test_shard == planned.task.test_shard
 
 

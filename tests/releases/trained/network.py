@@ -42,7 +42,9 @@ def _contributing(scratch: Path, *tables: str) -> Iterator[None]:
     with ExitStack() as stack:
         for table, key in zip(tables, keys, strict=True):
             join = f"worker join --standalone --kinds train --allow-any-task --data {table}"
-            stack.enter_context(running(f"{join} --key {key} --folder {key}.folder"))
+            stack.enter_context(
+                running(f"{join} --protection noise --key {key} --folder {key}.folder")
+            )
         deadline = time.monotonic() + JOIN_S_MAX
         while len(aios("worker list")) < len(keys):
             assert time.monotonic() < deadline, "the contributors have not joined"
