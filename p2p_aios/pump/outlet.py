@@ -122,6 +122,8 @@ def _write(
             raise Invalid("pump_option_unfit", "--as-text and --nan-as-null are for databases")
         table, outdated = _write_file(reader, tables, place, order, report)
         return replace(dataset, tables=(table,), left_out=(*dataset.left_out, *outdated))
+    if dataset.dialect == "parquet":
+        chosen = tuple(_declare_times(reader, table) for table in chosen)
     with closing(open_target(place, dataset, order)) as target:
         with _unchanged(), target.atomic():
             marks = ChunkMarks(target, dataset)
@@ -144,6 +146,20 @@ def _write(
     if place.dialect != "postgresql":
         target.left_out += _only_for_postgres(dataset, jobs, order)
     return replace(dataset, tables=tables, left_out=(*dataset.left_out, *target.left_out))
+
+
+def _declare_times(reader: ChunkReader, table: DataTable) -> DataTable:
+    """Declare periods and categorical durations as text. Only a chunk tells them from integers."""
+    from p2p_aios.tables.times import is_counted, with_periods
+
+    if not table.chunks or all(column.kind != "int64" for column in table.columns):
+        return table
+    kinds = with_periods(read_chunk(reader, table, table.chunks[0])).schema.types
+    columns = (
+        replace(column, kind="string") if is_counted(kind) else column
+        for column, kind in zip(table.columns, kinds, strict=True)
+    )
+    return replace(table, columns=tuple(columns))
 
 
 @contextmanager

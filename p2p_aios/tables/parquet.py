@@ -74,7 +74,8 @@ class ParquetParts:
         self._check_size(groups)
         with self._open() as parquet:
             table = parquet.read_row_groups(groups).replace_schema_metadata()
-            return spell_wide(_validate(table), self._wide)
+            table = spell_wide(_validate(table), self._wide)
+        return mark_durations(table, self._read_written_schema())
 
     def sample(self) -> pa.Table:
         with self._open(**_BY_PAGES) as parquet:
@@ -98,7 +99,7 @@ class ParquetParts:
 
     def load(self) -> pa.Table:
         """All rows. Raises as `check_loaded`."""
-        return mark_durations(self.read(None, None), self._read_written_schema())
+        return self.read(None, None)
 
     def _read_written_schema(self) -> pa.Schema:
         """The types that the writer had, if it was one of Arrow's."""

@@ -10,6 +10,7 @@ from typing import IO
 import pyarrow as pa
 import pyarrow.parquet as pq
 
+from p2p_aios.pump.writing.values import spell_times
 from p2p_aios.system.files import sync_folder
 from p2p_aios.tables.writer import CsvWriter, write_json_lines
 
@@ -36,7 +37,7 @@ def write_table_file(
             if dialect == "csv":
                 notes = _write_csv(file, path, schema, parts, escapes_formulas)
             elif dialect == "jsonl":
-                write_json_lines(file, parts, numbers)
+                write_json_lines(file, map(spell_times, parts), numbers)
             else:
                 _write_parquet(file, schema, parts)
             file.flush()
@@ -62,7 +63,7 @@ def _write_csv(
         escapes_formulas=escapes,
     )
     for rows in parts:
-        writer.write(rows)
+        writer.write(spell_times(rows))
     return writer.notes
 
 

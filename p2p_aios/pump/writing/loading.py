@@ -16,7 +16,7 @@ from p2p_aios.pump.writing.target import (
     basic_kind,
     while_writing,
 )
-from p2p_aios.pump.writing.values import ValueUnfit, as_text, plain_values, without_nan
+from p2p_aios.pump.writing.values import ValueUnfit, as_text, plain_values, spell_times, without_nan
 from p2p_aios.tables.dataset import DataChunk, DataColumn, DataTable, Omission
 from p2p_aios.tables.names import listed, quoted
 
@@ -47,7 +47,7 @@ class TableLoader:
             def parts() -> Iterator[pa.Table]:
                 for number, chunk in enumerate(job.table.chunks):
                     if number not in job.written:
-                        yield self._encode(table, newest.read(number), columns)
+                        yield self._encode(table, spell_times(newest.read(number)), columns)
                     advance(chunk.rows)
 
             before = 0 if job.is_new else self.target.count_rows(place.name)

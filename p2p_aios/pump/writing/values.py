@@ -9,6 +9,7 @@ import pyarrow.compute as pc
 from pyarrow import types
 
 from p2p_aios.tables.texts import cell_texts
+from p2p_aios.tables.times import find_frequency, plain_times, with_periods
 
 DIGITS: Final = {"s": 0, "ms": 3, "us": 6, "ns": 9}
 """After the seconds, by the unit of a time."""
@@ -19,15 +20,15 @@ class ValueUnfit(Exception):
 
 
 def plain_values(values: pa.ChunkedArray) -> pa.ChunkedArray:
-    """As numbers, truth values, dates, times (in UTC if they have a zone), bytes or text."""
+    """As numbers, truth values, dates, times (in UTC if they have a zone), bytes or text.
+
+    values: of `spell_times`.
+    """
     kind = values.type
     if types.is_dictionary(kind):
         return plain_values(values.cast(kind.value_type))
     if types.is_nested(kind) or isinstance(kind, pa.BaseExtensionType):
         return cell_texts(values)
-    if types.is_duration(kind):
-        digits = DIGITS[kind.unit]
-        return map_texts(values.cast(pa.int64()), lambda n: f"PT{Decimal(n).scaleb(-digits):f}S")
     if types.is_timestamp(kind) and kind.tz:
         return values.cast(pa.timestamp(kind.unit, "UTC"))
     if types.is_float16(kind):
@@ -37,6 +38,51 @@ def plain_values(values: pa.ChunkedArray) -> pa.ChunkedArray:
     if types.is_null(kind) or types.is_string_view(kind):
         return values.cast(pa.large_string())
     return values
+
+
+def spell_times(rows: pa.Table) -> pa.Table:
+    """Write durations and periods as texts, since their stored integers do not tell their unit."""
+    columns = (
+        plain_times(column) if find_frequency(column.type) else _spell_durations(column)
+        for column in with_periods(rows).columns
+    )
+    return pa.table([*columns], rows.column_names)
+
+
+def _spell_durations(values: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Write durations as in ISO 8601, such as PT120S, also those in lists, maps and structures."""
+    if not _has_durations(values.type):
+        return values
+    # The copy begins at offset 0, which the arrays that are built with a mask need.
+    return pa.chunked_array(
+        [_spell_array(pa.concat_arrays(values.chunks or [pa.nulls(0, values.type)]))]
+    )
+
+
+def _has_durations(kind: pa.DataType) -> bool:
+    if types.is_dictionary(kind):
+        return _has_durations(kind.value_type)
+    inner = (kind.field(place).type for place in range(kind.num_fields))
+    return types.is_duration(kind) or any(map(_has_durations, inner))
+
+
+def _spell_array(values: pa.Array) -> pa.Array:
+    kind, is_null = values.type, values.is_null()
+    if not _has_durations(kind):
+        return values
+    if types.is_dictionary(kind):
+        return _spell_array(values.dictionary_decode())
+    if types.is_duration(kind):
+        digits, ticks = DIGITS[kind.unit], pa.chunked_array([values.cast(pa.int64())])
+        return map_texts(ticks, lambda n: f"PT{Decimal(n).scaleb(-digits).normalize():f}S").chunk(0)
+    if types.is_struct(kind):
+        members = map(_spell_array, values.flatten())
+        return pa.StructArray.from_arrays([*members], kind.names, mask=is_null)
+    if types.is_map(kind):
+        keys, items = _spell_array(values.keys), _spell_array(values.items)
+        return pa.MapArray.from_arrays(values.offsets, keys, items, mask=is_null)
+    lists = values.cast(pa.large_list(kind.value_type))
+    return pa.LargeListArray.from_arrays(lists.offsets, _spell_array(lists.values), mask=is_null)
 
 
 def as_text(values: pa.ChunkedArray) -> pa.ChunkedArray:
