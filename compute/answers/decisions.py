@@ -31,7 +31,7 @@ from compute.exact.quantize import Float64s, Int32s, quantize
 from compute.exact.token_rows import CUT
 from compute.export.api import TrainedModel, describe_typical, find_odd_values
 from compute.fairness.tally import decide, positive_of
-from compute.features.api import transform
+from compute.features.api import doubt_type, transform
 from compute.features.document import (
     CategoryFeature,
     ClassLabel,
@@ -111,6 +111,15 @@ class DecideSkill:
         if absent := [name for name in names if name not in given]:
             raise malformed(f"give {listed(absent)}; null is a missing value", absent[0])
         return {feature.name: _checked(feature, given[feature.name]) for feature in self._features}
+
+    def check_times(self, read: Json) -> None:
+        """Refuse times that the model would misread, as `check_type` does. It is no part of `read`,
+        since stored receipts may have such times. Raises as `read`."""
+        for feature in self._features:
+            if isinstance(feature, DateFeature) and isinstance(cell := read[feature.name], str):
+                text = pa.chunked_array([[cell.encode(errors="replace").decode()]])
+                for why in doubt_type(self._model.features, feature, text):
+                    raise malformed(why, feature.name)
 
     def from_text(self, text: str) -> Json:
         return {"text": text} if self._is_text else parse_object(text, "a message to this agent")

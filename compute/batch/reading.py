@@ -33,7 +33,7 @@ from compute.batch.progress import named_pass, tell_share
 from compute.batch.record import ReadingOptions
 from compute.batch.shard_files import has_shards
 from compute.batch.shards import list_row_folders, open_cells, require_columns
-from compute.batch.table_parts import BROKEN
+from compute.batch.table_parts import BROKEN, EMPTY, MARKS
 from compute.exact.pixels import Pixels
 from compute.export.image_rows import FILE_COLUMN, ImageReader, ImageUse, find_paths, named_images
 from compute.features.api import TableColumns, naming_cell
@@ -43,6 +43,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import TablePurpose
+from p2p_aios.tables.rows import EMPTY_CODE, EMPTY_MESSAGE
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
 
@@ -63,6 +64,7 @@ BROKEN_LINE: Final = RowError(
 BROKEN_TEXT: Final = RowError(
     "text_malformed", "a text of this row is no Unicode, as when a cut leaves half an emoji"
 )
+EMPTY_ROW: Final = RowError(EMPTY_CODE, EMPTY_MESSAGE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +80,9 @@ class OpenedTable:
     """The kept columns as their files have them."""
     reads_types: bool = True
     """As in `TablePurpose`."""
+    refuses_misread: bool = True
+    """False for batches of earlier readers, which have only a note for the durations and times
+    that a model misreads."""
 
     def slice(
         self, scanned: ScannedTable, names: list[str], rows_max: int, *, is_coded: bool = False
@@ -100,6 +105,8 @@ class OpenedTable:
                 typed = scanned.convert(rows, [*names, BROKEN], coded)
                 if BROKEN_TEXTS in rows.column_names:
                     typed = typed.append_column(BROKEN_TEXTS, [find_broken_texts(rows, needed)])
+                if EMPTY in rows.column_names:
+                    typed = typed.append_column(EMPTY, rows[EMPTY])
                 if stored.keys:
                     kept = stored.take(len(rows))
                     for key in kept.column_names:
@@ -144,6 +151,8 @@ class TableInput:
     """It gets what the reader assumes."""
     purpose: TablePurpose
     image_reader: ReaderVersion | None
+    refuses_misread: bool = True
+    """As in `OpenedTable`."""
 
     @contextmanager
     def open(self) -> Iterator[OpenedTable]:
@@ -162,7 +171,9 @@ class TableInput:
                 raise faults.malformed(self.path, why)
             header = pa.table(names)
             kept = _find_columns(header, *options.keep)
-            yield OpenedTable(cells, header, kept, self.notes, stored, reads_types)
+            yield OpenedTable(
+                cells, header, kept, self.notes, stored, reads_types, self.refuses_misread
+            )
 
     def read_text(self, verb: str = "read", done: str = "read") -> Questions:
         """Read the column of `--text` as rows `{"text": …}`. The two words are for messages."""
@@ -245,8 +256,7 @@ def _telling(paths: Sequence[str]) -> Iterator[str]:
 
 
 def _list_columns(cells: UntypedTable) -> Iterator[str]:
-    marks = (BROKEN, BROKEN_TEXTS)
-    return (name for part in cells.read() for name in part.column_names if name not in marks)
+    return (name for part in cells.read() for name in part.column_names if name not in MARKS)
 
 
 def _find_columns(header: pa.Table, *names: str) -> list[str]:
@@ -272,7 +282,7 @@ def _mark_broken(part: pa.Table, asked: _Asked) -> _Asked:
 def _find_broken(part: pa.Table) -> dict[int, RowError]:
     """The errors of a slice's rows that could not be read."""
     errors: dict[int, RowError] = {}
-    for mark, error in (BROKEN_TEXTS, BROKEN_TEXT), (BROKEN, BROKEN_LINE):
+    for mark, error in (EMPTY, EMPTY_ROW), (BROKEN_TEXTS, BROKEN_TEXT), (BROKEN, BROKEN_LINE):
         if mark in part.column_names:
             errors |= dict.fromkeys(np.flatnonzero(part[mark].to_numpy()).tolist(), error)
     return errors

@@ -17,6 +17,7 @@ RECORD_SUFFIX: Final = ".job.json"
 _PARTIAL: Final = ".partial"
 
 
+@members_since(7, "FOURTH")
 @members_since(6, "THIRD")
 class RequestReader(IntEnum):
     """The rules by which requests or a table become rows. Workers do not know of them."""
@@ -28,6 +29,9 @@ class RequestReader(IntEnum):
     calls, and its answer has the remark `schema_narrowed`. Tables are read with `keeps_apart`."""
     THIRD = 3
     """Tables are read with `reads_types`. A label and the kept columns keep their types."""
+    FOURTH = 4
+    """Tables are read with `keeps_rows`. Durations and times that the model would misread are
+    refused, where the earlier rules only have a note."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,6 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from compute.batch.broken_texts import BROKEN_TEXTS
 from compute.batch.kept import KeptCells
 from compute.batch.progress import named_pass, share_between, tell_share
 from compute.batch.shard_files import (
@@ -30,7 +29,7 @@ from compute.batch.shard_files import (
     list_shards,
 )
 from compute.batch.shard_habits import ShardHabits, ShardNumbers
-from compute.batch.table_parts import BROKEN, mark_typed, open_marked
+from compute.batch.table_parts import BROKEN, MARKS, mark_typed, open_marked
 from p2p_aios.errors import Invalid
 from p2p_aios.system.refusal import attempting
 from p2p_aios.system.steady import watch_file
@@ -49,7 +48,6 @@ from p2p_aios.tables.times import with_periods
 JOINED_BYTES: Final = 4 << 20
 JOINED_PARTS_MAX: Final = 256
 _UNNAMED: Final = re.compile(r"column_\d+")
-_MARKS: Final = (BROKEN, BROKEN_TEXTS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,7 +239,7 @@ class _JoinedShards:
                 sound += len(part) - (pc.sum(part[BROKEN]).as_py() or 0)
                 if len(part):
                     self._separators[number] = cells.options.separator
-                    marks = {name: part[name] for name in _MARKS if name in part.column_names}
+                    marks = {name: part[name] for name in MARKS if name in part.column_names}
                     self._add_part(number, pa.table(marks | columns))
         if self._rows[number] and not sound:
             raise faults.malformed(path, "none of its lines is a row of a table")
@@ -270,7 +268,7 @@ class _JoinedShards:
             yield cells
 
     def _name_cells(self, part: pa.Table, shard: ShardFile) -> dict[str, pa.ChunkedArray]:
-        names = [name for name in part.column_names if name not in _MARKS]
+        names = [name for name in part.column_names if name not in MARKS]
         columns = {name: plain_column(part[name], False, self._options) for name in names}
         for key, value in shard.partition.items() if names or len(part) else ():
             if column_key(key) not in map(column_key, names):
@@ -316,7 +314,7 @@ class _JoinedShards:
             part, own = self._habits.rewrite(part, _number_rows(runs)), set(part.column_names)
             gaps = pa.nulls(len(part))
             columns = {name: part[name] if name in own else gaps for name in names}
-            yield pa.table(columns | {name: part[name] for name in _MARKS if name in own})
+            yield pa.table(columns | {name: part[name] for name in MARKS if name in own})
 
 
 def _number_rows(runs: Sequence[tuple[int, int]]) -> ShardNumbers:

@@ -12,7 +12,7 @@ from typing import Final
 import numpy as np
 import pyarrow as pa
 
-from compute.batch.broken_texts import mark_broken_texts, mend_line, with_marks
+from compute.batch.broken_texts import BROKEN_TEXTS, mark_broken_texts, mend_line, with_marks
 from compute.batch.progress import tell_share
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.codebooks import merge_unknown
@@ -27,19 +27,19 @@ from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import ParquetParts
 from p2p_aios.tables.reader import TablePurpose
-from p2p_aios.tables.rows import (
-    check_total,
-    describe_left_out,
-    find_headers,
-    only_values,
-)
+from p2p_aios.tables.rows import check_total, clear_rows, find_headers, only_values, until_last
 from p2p_aios.tables.scanning import UntypedTable
 from p2p_aios.tables.times import with_periods
 from p2p_aios.tables.unpacking import PlainFile
 
 BROKEN: Final = ""
 """An added column, which is true in broken rows. No column of a file has this name."""
+EMPTY: Final = " empty row"
+"""An added column, which is true in the rows without values that `keeps_rows` leaves in their
+places. Only parts with such a row have it."""
+MARKS: Final = (BROKEN, BROKEN_TEXTS, EMPTY)
 GAP_ROWS_MAX: Final = 1 << 16
+_LEFT_OUT: Final = "rows whose cells are all empty, or repeat the header, get no result"
 _MarkedParts = Iterator[tuple[pa.Table, list[int]]]
 """Each with the places of its broken rows, which are empty."""
 
@@ -66,7 +66,7 @@ def open_marked(
     """Open a table, and mark its broken lines. Only CSV, JSON and Parquet are read in parts.
 
     keeps_first, keeps_last: for a shard amid others. The first row of CSV is never one of units,
-    and empty cells at the end of an only column are rows.
+    and empty rows at its end are not at the end of the table.
     Raises as `load_table`.
     """
     keeps_apart = purpose.keeps_apart
@@ -74,7 +74,8 @@ def open_marked(
     def table(
         read: Callable[[], _MarkedParts], is_written: bool = False, separator: str = ""
     ) -> UntypedTable:
-        rows = partial(_written_rows, keeps_last, notes) if is_written else _typed_rows
+        written_rows = partial(_written_rows, purpose.keeps_rows, keeps_last, notes)
+        rows = written_rows if is_written else _typed_rows
         own = replace(options, separator=separator)
         return UntypedTable(
             path,
@@ -91,7 +92,14 @@ def open_marked(
         return
     with open_plain(path, options) as (file, form):
         if form == "csv":
-            records = open_csv(file, options, notes, is_strict=keeps_first, keeps_apart=keeps_apart)
+            records = open_csv(
+                file,
+                options,
+                notes,
+                is_strict=keeps_first,
+                keeps_apart=keeps_apart,
+                keeps_rows=purpose.keeps_rows,
+            )
             written = table(partial(_mend_csv, records), True, records.form.separator)
             # A column without a name counts only if it has a value.
             names = records.form.names
@@ -131,6 +139,8 @@ def _mend_csv(records: LineFile[CsvFormat]) -> _MarkedParts:
                     elif data[low:high].strip(b" \t\r\n\x1a" + mark):
                         broken.append(len(lines))
                         lines.append(b" " + mark * (width - 1) + b"\n")
+                    elif form.keeps_rows and cells > 1:
+                        lines.append(form.empty_row)
                 part = form.parse(b"".join(lines))
         yield part, broken
         tell_share(end / max(1, records.end))
@@ -188,30 +198,45 @@ def _typed_rows(path: Path, options: TableOptions, parts: _MarkedParts) -> Itera
 
 
 def _written_rows(
-    keeps_last: bool, notes: list[str], path: Path, options: TableOptions, parts: _MarkedParts
+    keeps_rows: bool,
+    keeps_last: bool,
+    notes: list[str],
+    path: Path,
+    options: TableOptions,
+    parts: _MarkedParts,
 ) -> Iterator[pa.Table]:
     header: list[pa.Table] = []
     gaps = rows_before = left_out = first_left_out = 0
     for part, broken in parts:
         cells = pa.concat_tables([*header, part])
-        is_broken = np.isin(np.arange(-len(header), len(part)), broken)
-        header = [cells.take([row]) for row, _ in list(find_headers(cells))[-1:]]
-        cells, is_kept = only_values(cells)
-        if part.num_columns == 1:
-            # An empty line is a row only if a value follows, perhaps in a later part.
-            is_kept = np.logical_or.accumulate(cells[0].is_valid().to_numpy()[::-1])[::-1]
-            is_kept |= keeps_last
+        first, header = len(header), [cells.take([row]) for row, _ in [*find_headers(cells)][-1:]]
+        cells, is_filled = only_values(cells)
+        cells, is_filled = cells[first:], is_filled[first:]
+        is_broken = np.isin(np.arange(len(part)), broken)
+        if is_single := part.num_columns == 1:
+            is_filled = cells[0].is_valid().to_numpy()
+        is_kept = has_content = is_filled | is_broken
+        if is_single or keeps_rows:
+            # An empty row counts only if a value follows, perhaps in a later part.
+            is_kept = until_last(has_content) | keeps_last
             while gaps and is_kept.any():
                 gaps -= (rows := min(gaps, GAP_ROWS_MAX))
-                yield pa.table({BROKEN: np.zeros(rows, np.bool_)})
+                gap = pa.table({BROKEN: np.zeros(rows, np.bool_)})
+                yield gap if is_single else gap.append_column(EMPTY, [np.ones(rows, np.bool_)])
             gaps += int((~is_kept).sum())
-        elif len(lost := np.flatnonzero(~(is_kept | is_broken)[len(cells) - len(part) :])):
+        elif len(lost := np.flatnonzero(~is_kept)):
             first_left_out = first_left_out if left_out else rows_before + int(lost[0])
             left_out += len(lost)
         rows_before += len(part)
-        marked = cells.append_column(BROKEN, [is_broken])
-        yield marked if is_kept.all() else marked.filter(is_kept | is_broken)
-    if left_out and (note := describe_left_out(path, left_out, first_left_out)) not in notes:
+        if not is_single and (is_kept & ~has_content).any():
+            marked = clear_rows(cells, has_content).append_column(EMPTY, [~has_content])
+        else:
+            marked = cells
+        marked = marked.append_column(BROKEN, [is_broken])
+        yield marked if is_kept.all() else marked.filter(is_kept)
+    note = f"{path}, {left_out:,} left out (first in row {first_left_out + 1:,}): {_LEFT_OUT}"
+    if left_out and note not in notes:
         notes.append(note)
     if options.skip_footer is None:
-        check_total(cells.filter(is_kept), lambda *_: f"{path}, last row")
+        summed = cells.filter(is_kept if is_single else is_filled)
+        check_total(summed, lambda *_: f"{path}, last row")

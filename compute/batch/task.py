@@ -54,7 +54,7 @@ class RowTask(ABC):
     model: OpenedModel
     image_reader: ReaderVersion | None = None
     """By which rules images are read. None: the newest that this machine has."""
-    request_reader: RequestReader = RequestReader.THIRD
+    request_reader: RequestReader = RequestReader.FOURTH
 
     suffixes: ClassVar[tuple[str, ...]] = (".parquet", ".csv", ".jsonl")
 
@@ -218,9 +218,14 @@ class TableTask(RowTask):
     def open_input(self, path: Path, options: ReadingOptions, notes: list[str]) -> TableInput:
         """Make the reader for `read`."""
         purpose = self.model.table_purpose or ANY_PURPOSE
-        keeps_apart = self.request_reader > RequestReader.FIRST
-        purpose = replace(purpose, keeps_apart=keeps_apart, reads_types=self.reads_types)
-        return TableInput(path, options, notes, purpose, self.image_reader)
+        is_fourth = self.request_reader >= RequestReader.FOURTH
+        purpose = replace(
+            purpose,
+            keeps_apart=self.request_reader > RequestReader.FIRST,
+            reads_types=self.reads_types,
+            keeps_rows=is_fourth,
+        )
+        return TableInput(path, options, notes, purpose, self.image_reader, is_fourth)
 
     def ask(self, inputs: Sequence[Json]) -> list[Json]:
         """Ask the model, with the inputs and outputs of the hub. Raises Invalid for a bad input."""

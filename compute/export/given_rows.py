@@ -1,6 +1,7 @@
 """Makes an Arrow table of the rows that a program gives to a model."""
 
 import os
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ def as_table(
 ) -> pa.Table:
     """What `TrainedModel` takes as rows. A file is read as these features need it.
 
+    With features, an empty row of a file keeps its place, as one of missing values.
     notes: gets those of the reader. Raises Invalid(`rows_unfit`).
     """
     if isinstance(rows, pa.Table):
@@ -25,7 +27,7 @@ def as_table(
     if isinstance(rows, str | os.PathLike):
         from p2p_aios.tables.reader import ANY_PURPOSE, load_table
 
-        purpose = ANY_PURPOSE if features is None else inputs_of(features).purpose
+        purpose = replace(inputs_of(features).purpose, keeps_rows=True) if features else ANY_PURPOSE
         loaded = load_table(Path(rows), purpose=purpose)
         if notes is not None:
             notes += loaded.notes

@@ -44,6 +44,8 @@ from compute.features.api import (
     INTEGER,
     TableColumns,
     check_features_fit,
+    check_type,
+    check_types,
     choose_decision,
     inputs_of,
     naming_cell,
@@ -64,6 +66,7 @@ from compute.models.registry import FAMILIES, Family, load_part, numbered_family
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables.names import quoted
+from p2p_aios.tables.rows import EMPTY_CODE, EMPTY_MESSAGE
 from p2p_aios.tables.texts import cell_texts, is_text
 from p2p_aios.tables.times import plain_times
 from p2p_aios.tables.writer import CsvWriter
@@ -234,7 +237,8 @@ class TrainedModel:
     def score(self, rows: Any, y: Any, sample_weight: Any = None) -> float:
         """As in scikit-learn: the accuracy, or R². Rows without a label are left out."""
         label, decided = self.features.label, self.decide_here(rows)
-        cells = read_typed(self.features, label.name, as_table({"y": y, "decided": decided})["y"])
+        check_type(self.features, label, given := as_table({"y": y, "decided": decided})["y"])
+        cells = read_typed(self.features, label.name, given)
         labels, is_labelled = read_labels(label, cells, self.features.missing)
         labels, decided = labels[is_labelled], decided[is_labelled]
         weights = None if sample_weight is None else np.asarray(sample_weight)[is_labelled]
@@ -261,18 +265,23 @@ class TrainedModel:
         return tags("regressor", regressor_tags=utils.RegressorTags())
 
     def predict_batches(
-        self, rows: Any, *, on_warning: Callable[[str], None] | None = None
+        self,
+        rows: Any,
+        *,
+        on_warning: Callable[[str], None] | None = None,
+        places: npt.NDArray[np.intp] | None = None,
     ) -> Iterator[PredictedRows]:
         """Both, for a bounded number of rows at a time. There is at least one batch.
 
         on_warning: gets the sentences about odd values after the last batch, in place of warnings.
+        places: as for `describe_odd_values`.
         """
         self.check_predicts()
         notes: list[str] = []
         for table in self._tables(rows, Path(), notes):
             for outputs, cut in self.output_batches(table):
                 yield self.read_outputs(outputs, cut)
-            notes += describe_odd_values(self.features, table, self.traits.ignores_tails)
+            notes += describe_odd_values(self.features, table, self.traits.ignores_tails, places)
         for note in notes:
             if on_warning is None:
                 warnings.warn(note, OddValueWarning, stacklevel=3)
@@ -282,7 +291,8 @@ class TrainedModel:
     def _tables(self, rows: Any, folder: Path, notes: list[str]) -> Iterator[pa.Table]:
         """The whole table, or the pixels of a few images at a time."""
         if (feature := image_of(self.features)) is None:
-            yield as_table(rows, self.features, notes)
+            check_types(self.features, table := as_table(rows, self.features, notes))
+            yield table
             return
         from compute.export.image_rows import named_images, table_images  # They load Pillow.
 
@@ -382,26 +392,55 @@ def write_predictions(
     escapes_formulas: bool = True,
     on_progress: Callable[[float], None] = lambda _: None,
     kept_from: pa.Table | None = None,
+    empty_rows: Sequence[int] = (),
 ) -> list[str]:
     """CSV with a row for each of `table`: the columns `kept`, `prediction`, and the probabilities.
 
     kept_from: the same rows, with the columns as they are to be copied.
+    empty_rows: as in `LoadedTable`. They get no prediction, and a last column `error` says why.
     Returns notes for the user. Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`.
     """
     model.check_predicts()
     source = table if kept_from is None else kept_from
     columns = [*map(plain_times, TableColumns(source).require(kept))]
-    names = [*kept, *prediction_names(model)]
+    names = [*kept, *prediction_names(model), *(["error"] if empty_rows else [])]
     writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
-    start = cut = 0
-    odd: list[str] = []
-    for batch in model.predict_batches(table, on_warning=odd.append):
-        rows = len(batch.values)
-        cells = map(kept_cells, kept, (column.slice(start, rows) for column in columns))
-        writer.write(pa.table([*cells, *prediction_cells(batch)], names))
-        start, cut = start + rows, cut + batch.cut
-        on_progress(start / max(1, table.num_rows))
-    return [*writer.notes, *inputs_of(model.features).cut_notes(cut), *odd]
+    places = np.delete(np.arange(len(table)), list(empty_rows)) if empty_rows else None
+    filled = table if places is None else table.take(places)
+    start = predicted = cut = 0
+    notes: list[str] = []
+    with _naming_rows(places):
+        for batch in model.predict_batches(filled, on_warning=notes.append, places=places):
+            results = prediction_cells(batch)
+            if places is not None:
+                results = _spread(results, places[predicted:][: len(batch.values)] - start)
+            rows = len(results[0])
+            cells = map(kept_cells, kept, (column.slice(start, rows) for column in columns))
+            writer.write(pa.table([*cells, *results], names))
+            start, predicted, cut = start + rows, predicted + len(batch.values), cut + batch.cut
+            on_progress(start / max(1, table.num_rows))
+    if empty_rows:
+        notes.append(f"rows without a result: {len(empty_rows):,}; see the column `error`")
+    return [*writer.notes, *inputs_of(model.features).cut_notes(cut), *notes]
+
+
+@contextmanager
+def _naming_rows(places: npt.NDArray[np.intp] | None) -> Iterator[None]:
+    """Let an error about a row of a selection tell that row's place in the whole table."""
+    try:
+        yield
+    except Invalid as fault:
+        if places is not None and "row" in fault.details:
+            fault.details["row"] = int(places[fault.details["row"] - 1]) + 1
+        raise
+
+
+def _spread(results: list[pa.Array], places: npt.NDArray[np.intp]) -> list[pa.Array]:
+    """Put results at their places, and add the column with the error of the rows between them."""
+    is_filled = np.isin(np.arange(places[-1] + 1), places)
+    order = pa.array(np.cumsum(is_filled) - 1, mask=~is_filled)
+    errors = pa.array([f"{EMPTY_CODE}: {EMPTY_MESSAGE}"] * len(order), pa.string(), mask=is_filled)
+    return [*(column.take(order) for column in results), errors]
 
 
 def prediction_names(model: TrainedModel) -> list[str]:

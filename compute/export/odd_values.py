@@ -81,12 +81,18 @@ def find_odd_values(
 
 
 def describe_odd_values(
-    document: FeaturesDocument, table: pa.Table, ignores_tails: bool = False
+    document: FeaturesDocument,
+    table: pa.Table,
+    ignores_tails: bool = False,
+    places: npt.NDArray[np.intp] | None = None,
 ) -> list[str]:
-    """A sentence for each column and problem. It repeats no value, which may be private."""
+    """A sentence for each column and problem. It repeats no value, which may be private.
+
+    places: of the rows in their file, if others were taken out.
+    """
     tally = OddValueTally(document, ignores_tails)
-    tally.add(table, np.arange(len(table)))
-    return [*TableColumns(table, document).doubt_types(document), *tally.describe()]
+    tally.add(table, np.arange(len(table)) if places is None else places)
+    return tally.describe()
 
 
 class OddValueTally:

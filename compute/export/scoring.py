@@ -18,7 +18,7 @@ from compute.export.metric_titles import metric_titles
 from compute.export.model import TrainedModel, as_table
 from compute.export.odd_values import describe_odd_values
 from compute.fairness.tally import positive_of
-from compute.features.api import inputs_of, transform_labelled
+from compute.features.api import check_types, inputs_of, transform_labelled
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
 from compute.models.metrics import HIT_RATE, score_model, score_recommender
 from p2p_aios.codec import schema
@@ -112,7 +112,8 @@ def score_table(
 ) -> TableScore:
     """rows: as `TrainedModel` takes them, with the label. Raises as `transform_labelled`."""
     features, spec = model.features, model.family.spec
-    labelled = transform_labelled(features, table := as_table(rows, features))
+    check_types(features, table := as_table(rows, features), with_label=True)
+    labelled = transform_labelled(features, table)
     shard, inputs = make_shard(labelled.x, labelled.y), inputs_of(features)
     step = max(1, PART_WORK // (evaluation_work(spec, 1) + frozen_work(spec, 1)))
     step = min(step, TRANSFORMER_OUTPUTS_MAX // spec.layers[-1])

@@ -14,6 +14,7 @@ from compute.features.choices import (
 from compute.features.codes import code_table, has_columns, input_columns, name_columns
 from compute.features.column_types import (
     INTEGER,
+    check_type,
     doubt_type,
     find_types,
     has_booleans,
@@ -24,7 +25,7 @@ from compute.features.column_types import (
     read_typed,
     time_type,
 )
-from compute.features.columns import TableColumns, naming_cell
+from compute.features.columns import TableColumns, check_types, naming_cell
 from compute.features.decision import choose_decision, sort_classes
 from compute.features.document import ClassLabel, FeaturesDocument, VectorFeature, outputs_of
 from compute.features.doubts import NotationDoubts, find_twins, note_merged

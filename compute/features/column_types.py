@@ -27,6 +27,7 @@ from compute.features.document import (
 )
 from compute.features.encoding import stamp_features
 from compute.features.levels import ListedColumn, levels_of
+from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.tables.texts import cell_texts
 from p2p_aios.tables.times import (
@@ -48,12 +49,6 @@ _YEAR_MIN: Final = 1000
 _CLOCK: Final = re.compile(r"\d\d:\d\d:\d\d(?:\.(\d+))?")
 _TIME: Final = r"\d:\d\d"
 _ZONED_TIME: Final = r"(?i)\d:\d\d(:\d\d([.,]\d+)?)? ?(z|utc|[-+]\d\d(:?\d\d)?)\s*$"
-_UNIT_NAMES: Final = {
-    "s": "seconds",
-    "ms": "milliseconds",
-    "us": "microseconds",
-    "ns": "nanoseconds",
-}
 _LABEL_TYPES: Final = {
     ColumnType.FLOAT: pa.types.is_floating,
     ColumnType.DECIMAL: pa.types.is_decimal,
@@ -84,7 +79,7 @@ def find_types(document: FeaturesDocument, table: pa.Table) -> dict[str, ColumnT
             types[key] = time_type(column.type)
         elif column.type == pa.uuid():
             types[key] = ColumnType.TEXT
-        elif isinstance(use, DateFeature) and has_zone(column):
+        elif isinstance(use, DateFeature) and True in find_zones(column):
             types[key] = ColumnType.ZONED
         elif isinstance(use, ClassLabel):
             types[key] = _label_type(use, value_type(column.type))
@@ -146,43 +141,52 @@ def is_read_by_type(kind: pa.DataType) -> bool:
     return bool(is_counted(kind) or pa.types.is_time(value_type(kind)) or kind == pa.uuid())
 
 
-def has_zone(column: pa.ChunkedArray) -> bool | None:
-    """Tell whether these are times with a zone. None if there are no times of day."""
+def find_zones(column: pa.ChunkedArray) -> set[bool]:
+    """Tell whether the times of day in a column have a zone. Texts may be of both kinds."""
     kind = value_type(column.type)
     if column.null_count == len(column):
-        return None
+        return set()
     if pa.types.is_timestamp(kind):
-        return kind.tz is not None
+        return {kind.tz is not None}
     if kind not in (pa.string(), pa.large_string(), pa.string_view()):
-        return None
+        return set()
     texts = column.cast(pa.large_string())
-    if pc.any(pc.match_substring_regex(texts, _ZONED_TIME)).as_py():
-        return True
-    return False if pc.any(pc.match_substring_regex(texts, _TIME)).as_py() else None
+    times = texts.filter(pc.match_substring_regex(texts, _TIME))
+    return set(pc.match_substring_regex(times, _ZONED_TIME).unique().to_pylist())
+
+
+def check_type(document: FeaturesDocument, use: ColumnUse, column: pa.ChunkedArray) -> None:
+    """Refuse a column in which `doubt_type` finds a fault. Raises Invalid(`cell_unfit`).
+
+    Only the one who asks for a prediction calls this. Workers and validators never do, so that
+    those of different releases agree about each row.
+    """
+    for why in doubt_type(document, use, column):
+        raise Invalid("cell_unfit", why, columns=[use.name])
 
 
 def doubt_type(
     document: FeaturesDocument, use: ColumnUse, column: pa.ChunkedArray
 ) -> Iterator[str]:
-    """Say what a model may misread in a column, which `read_typed` has not converted yet."""
+    """Say what a model would misread in a column, which `read_typed` has not converted yet."""
     kind, marked, name = value_type(column.type), marked_type(document, use.name), quoted(use.name)
     if pa.types.is_duration(kind) and marked != ColumnType.DURATION:
         yield (
             f"{name} has durations, but the model has learned bare numbers there, as all models of "
-            f"AIOS 0.14.0 and earlier have, so it gets their {_UNIT_NAMES[kind.unit]}; give the "
-            "column the unit that it had in the training, or train again"
+            "AIOS 0.14.0 and earlier have; convert the column to numbers in the unit of the "
+            "training, such as seconds by pandas' dt.total_seconds(), or train again"
         )
-    if not isinstance(use, DateFeature) or (is_zoned := has_zone(column)) is None:
-        return
-    if marked == ColumnType.ZONED and not is_zoned:
+    zones = find_zones(column) if isinstance(use, DateFeature) else set()
+    if marked == ColumnType.ZONED and False in zones:
         yield (
-            f"the model has learned times with a zone in {name}, but these have none, and count as "
-            "UTC; if they are local times, give them their zone"
+            f"the model has learned times with a zone in {name}, but some of these have none; give "
+            "them their zone, as in 2024-03-31T14:30+02:00 or by pandas' dt.tz_localize(ZONE)"
         )
-    elif marked != ColumnType.ZONED and is_zoned:
+    elif marked != ColumnType.ZONED and True in zones:
         yield (
-            f"the times of {name} have a zone, and are converted to UTC, but the model's features "
-            "name no zone; if it has learned local times, remove the zone and keep the clock times"
+            f"the times of {name} have a zone, but the model's features name no zone; give the "
+            "clock times of the training without one, as by pandas' dt.tz_convert(ZONE) and "
+            "dt.tz_localize(None). If AIOS 0.14.0 or earlier has trained it with zones, that is UTC"
         )
 
 

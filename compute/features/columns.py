@@ -1,7 +1,7 @@
 """Finds the columns of a features document in a table, by their names."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from difflib import get_close_matches
 from typing import Any
@@ -9,7 +9,7 @@ from typing import Any
 import pyarrow as pa
 
 from compute.features.cells import CellUnfit
-from compute.features.column_types import doubt_type, read_typed
+from compute.features.column_types import ColumnUse, check_type, doubt_type, read_typed
 from compute.features.document import FeaturesDocument, VectorFeature
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
@@ -83,6 +83,16 @@ class TableColumns:
             for place in self._places.get(column_key(feature.name), ()):
                 yield from doubt_type(document, feature, self._table.column(place))
 
+    def check_types(self, document: FeaturesDocument, uses: Iterable[ColumnUse]) -> None:
+        """Call `check_type` for the columns of these features or labels that the table has."""
+        for use in uses:
+            if isinstance(use, VectorFeature):
+                columns = [column for _, column in self._of_vector(use, document)]
+            else:
+                columns = [*map(self._table.column, self._places.get(column_key(use.name), ()))]
+            for column in columns:
+                check_type(document, use, column)
+
     def _only(self, name: str) -> pa.ChunkedArray:
         places = self._places[column_key(name)]
         if len(places) > 1:
@@ -115,6 +125,15 @@ class TableColumns:
                 columns=[],
             )
         return [(self._names[place], self._table.column(place)) for place in rest]
+
+
+def check_types(document: FeaturesDocument, table: pa.Table, *, with_label: bool = False) -> None:
+    """Refuse the rows of a user if the model would misread their durations or times.
+
+    Raises Invalid: `cell_unfit`, `column_missing`.
+    """
+    uses = (*document.features, document.label) if with_label else document.features
+    TableColumns(table, document).check_types(document, uses)
 
 
 @contextmanager

@@ -163,7 +163,10 @@ class HubAgent:
             given = await trio.to_thread.run_sync(tokenize, given, limiter=self._readers)
         if skill.skill is Skill.CHAT and given.keys() & {"schema", "tools"}:
             return await trio.to_thread.run_sync(skill.read, given, limiter=self._readers)
-        return skill.read(given)
+        read = skill.read(given)
+        if check_times := getattr(skill, "check_times", None):
+            check_times(read)
+        return read
 
     def encode(self, read: Json) -> bytes:
         """Encode the input of a question. Raises as `encode_input`."""

@@ -34,19 +34,21 @@ def load_rows(
     features: "FeaturesDocument | None" = None,
     purpose: "TablePurpose | None" = None,
     kept: Sequence[str] = (),
+    *,
+    keeps_rows: bool = False,
 ) -> "LoadedTable":
     """rows: a path, or what `as_table` takes. That is read like a Parquet file with this name.
 
     features: of the model that is to predict these rows. purpose: for rows without a model.
-    kept: columns that are copied to an output.
+    kept: columns that are copied to an output. keeps_rows: as in `TablePurpose`.
     """
     from compute.features.api import inputs_of
     from p2p_aios.tables.loading import TableCells
     from p2p_aios.tables.reader import ANY_PURPOSE, load_table, type_cells
 
     purpose = inputs_of(features).purpose if features else purpose or ANY_PURPOSE
-    if kept:
-        purpose = replace(purpose, kept=frozenset(map(column_key, kept)))
+    if kept or keeps_rows:
+        purpose = replace(purpose, kept=frozenset(map(column_key, kept)), keeps_rows=keeps_rows)
     if isinstance(rows, str | os.PathLike):
         return load_table(Path(rows), options, purpose)
     from compute.export.api import as_table
@@ -60,9 +62,11 @@ def read_noted(
     on_warning: OnWarning,
     features: "FeaturesDocument | None" = None,
     kept: Sequence[str] = (),
+    *,
+    keeps_rows: bool = False,
 ) -> "LoadedTable":
     """As `load_rows`. What the reader has assumed is noted."""
-    loaded = load_rows(rows, options, features=features, kept=kept)
+    loaded = load_rows(rows, options, features=features, kept=kept, keeps_rows=keeps_rows)
     warn_of_reading(loaded, on_warning)
     return loaded
 
@@ -95,12 +99,14 @@ def open_table(
     on_warning: OnWarning,
     features: "FeaturesDocument | None" = None,
     kept: Sequence[str] = (),
+    *,
+    keeps_rows: bool = False,
 ) -> Iterator["LoadedTable"]:
     """The table in a file. Inside, errors about its cells and columns get the file and the line.
 
     Raises Invalid with the codes of `load_table`.
     """
-    loaded = read_noted(file, options, on_warning, features, kept)
+    loaded = read_noted(file, options, on_warning, features, kept, keeps_rows=keeps_rows)
     try:
         yield loaded
     except Invalid as fault:

@@ -21,7 +21,7 @@ from compute.export.api import (
     describe_odd_values,
     load_model,
 )
-from compute.features.api import TableColumns, code_table, read_labels
+from compute.features.api import TableColumns, check_types, code_table, read_labels
 from compute.features.cells import as_text
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
 from compute.planning.api import OnWarning, log, open_table
@@ -95,6 +95,7 @@ def adapt_model(
     if not isinstance(settings, TrainSettings):
         settings = TrainSettings(settings.label, person=settings.person, seed=settings.seed)
     with open_table(rows, options, on_warning, features) as loaded:
+        check_types(features, loaded.table, with_label=True)
         # Before rows are left out, so that an error names the right line.
         code_table(features, table := loaded.table)
         if isinstance(label := features.label, NumberLabel):

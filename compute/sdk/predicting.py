@@ -40,10 +40,10 @@ class FileRun:
         model, warn = self.model, self.on_warning
         model.check_predicts()
         if feature := image_of(model.features):
-            with self._open_images(feature, kept) as run, output as out:
+            with self._open_images(feature, kept, keeps_rows=True) as run, output as out:
                 run.write(out, kept, escapes_formulas)
             return {"rows": run.rows, "unread": run.unread}
-        opening = open_table(self.file, self.reading, warn, model.features, kept)
+        opening = open_table(self.file, self.reading, warn, model.features, kept, keeps_rows=True)
         with opening as loaded, output as out, self.table_bar as bar:
             notes = write_predictions(
                 model,
@@ -53,6 +53,7 @@ class FileRun:
                 escapes_formulas=escapes_formulas,
                 on_progress=bar,
                 kept_from=_as_stored(loaded),
+                empty_rows=loaded.empty_rows,
             )
         for note in notes:
             warn(note)
@@ -70,14 +71,18 @@ class FileRun:
         return scored
 
     @contextmanager
-    def _open_images(self, feature: ImageFeature, kept: Sequence[str] = ()) -> Iterator["ImageRun"]:
+    def _open_images(
+        self, feature: ImageFeature, kept: Sequence[str] = (), *, keeps_rows: bool = False
+    ) -> Iterator["ImageRun"]:
         from compute.export.image_rows import named_images, table_images
         from compute.sdk.image_results import ImageRun
 
         with ExitStack() as stack:
             if (images := named_images(feature, self.file)) is None:
                 features = self.model.features
-                paths = open_table(self.file, self.reading, self.on_warning, features, kept)
+                paths = open_table(
+                    self.file, self.reading, self.on_warning, features, kept, keeps_rows=keeps_rows
+                )
                 table = _as_stored(stack.enter_context(paths))
                 images = table_images(feature, table, self.file.parent)
             yield ImageRun(self.model, images, self.on_warning, stack.enter_context(self.image_bar))

@@ -36,6 +36,13 @@ class CsvFormat:
     is_padded: bool = False
     """Whether blanks may stand around the quotes of a cell."""
     names: tuple[str, ...] = ()
+    keeps_rows: bool = False
+    """Whether a line of nothing but too few or too many separators is a row of empty cells."""
+
+    @property
+    def empty_row(self) -> bytes:
+        """A record whose cells are all empty."""
+        return f"{self.separator * (len(self.names) - 1)}\r\n".encode()
 
     def end_of(self, block: bytes) -> int:
         """Where the last whole record ends; 0 if there is none."""
@@ -87,7 +94,8 @@ class CsvFormat:
     def lines_of(self, data: bytes) -> Positions:
         """For each row that `parse` gives, the lines before it."""
         starts, widths = self.survey(data)
-        rows: Positions = starts[:-1][widths == len(self.names)]
+        is_row = (widths == len(self.names)) | (self.keeps_rows & (widths > 1))
+        rows: Positions = starts[:-1][is_row]
         return np.searchsorted(line_ends(data), rows)
 
     def survey(self, data: bytes) -> tuple[Positions, Positions]:
@@ -154,6 +162,8 @@ class CsvFormat:
                     count_lines(data[:start]),
                 )
             kept.append(data[done:start])
+            if self.keeps_rows and widths[number] > 1:
+                kept.append(self.empty_row)
             done = end
         return b"".join((*kept, data[done:]))
 

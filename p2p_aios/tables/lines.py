@@ -136,6 +136,7 @@ def open_csv(
     *,
     is_strict: bool = False,
     keeps_apart: bool = True,
+    keeps_rows: bool = False,
 ) -> LineFile[CsvFormat]:
     """Finds separator, quoting and header. Raises as `find_layout`."""
     start, end = _bounds(file, options)
@@ -162,9 +163,8 @@ def open_csv(
     is_guess = form.separator == "\t" and form.quotes is None and len(layout.names) == 1
     if is_guess and len(form.survey(data)[1]) < len(_LINES.survey(data)[1]):
         notes.append(f"{file.path}: quotes join several lines; if not, say --no-quotes")
-    return LineFile(
-        file, replace(form, names=layout.names), lines.start + starts[layout.first], end
-    )
+    form = replace(form, names=layout.names, keeps_rows=keeps_rows)
+    return LineFile(file, form, lines.start + starts[layout.first], end)
 
 
 def _check_long_header(lines: LineFile[CsvFormat], options: TableOptions) -> None:

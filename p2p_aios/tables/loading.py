@@ -58,12 +58,14 @@ def load_cells(
     is_strict: bool = False,
     keeps_serials: bool = False,
     keeps_apart: bool = True,
+    keeps_rows: bool = False,
 ) -> TableCells:
     """form: the format. is_strict: no row decides the layout, or the type of another's cell.
 
     keeps_serials: the date serials of a workbook stay numbers.
     keeps_apart: False gives the cells of release 0.13.1, for work that began there. It makes one
     value of codes with the same label, rounds long integers, and takes `,-,-,,` for values.
+    keeps_rows: as in `CsvFormat`.
     Raises as `reader.load_table`.
     """
     if form == "parquet":
@@ -97,7 +99,10 @@ def load_cells(
         # Digits are lost in a float before its column could become text.
         text = frozenset(options.text if options.exact else ())
         return _load_json(replace(records, form=JsonLines(text)), options, keeps_apart)
-    return _load_csv(open_csv(file, options, notes, is_strict=is_strict, keeps_apart=keeps_apart))
+    rows = open_csv(
+        file, options, notes, is_strict=is_strict, keeps_apart=keeps_apart, keeps_rows=keeps_rows
+    )
+    return _load_csv(rows)
 
 
 def _load_csv(records: LineFile[CsvFormat]) -> TableCells:

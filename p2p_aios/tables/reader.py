@@ -42,7 +42,7 @@ from p2p_aios.tables.names import column_key, default_name, find_columns, quoted
 from p2p_aios.tables.notations import Notation, grouped_number
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
-from p2p_aios.tables.rows import check_total, describe_left_out, only_values
+from p2p_aios.tables.rows import check_total, clear_rows, only_values, until_last
 from p2p_aios.tables.times import as_steps, with_periods
 
 PANDAS_INDEX: Final = re.compile(r"__index_level_\d+__|Unnamed: 0")
@@ -69,6 +69,8 @@ class LoadedTable:
     """The codes behind the labels of SPSS, Stata and SAS."""
     stored: Mapping[str, pa.ChunkedArray] = field(default_factory=dict, repr=False)
     """The columns of `TablePurpose.kept` as the file has them, if its format has types."""
+    empty_rows: tuple[int, ...] = ()
+    """The rows without values that `TablePurpose.keeps_rows` has left in their places, from 0."""
 
     def where(self, row: int, column: str | None = None) -> str:
         """Such as `sales.csv, line 7, column 'amount'`. row: from 0."""
@@ -127,6 +129,9 @@ class TablePurpose:
     integers, and a label or a kept column of texts may become one of numbers."""
     kept: frozenset[str] = frozenset()
     """`column_key`s of columns that are copied to an output."""
+    keeps_rows: bool = False
+    """Whether results are matched to the rows by position. A row of CSV or of a workbook that has
+    no values then keeps its place, except at the end. This includes `keeps_gaps`."""
 
 
 ANY_PURPOSE: Final = TablePurpose()
@@ -152,7 +157,14 @@ def load_table(
     with watch_file(path):
         file, form = open_file(path, options, LOADED_BYTES_MAX)
         with closing(file):
-            cells = load_cells(file, form, options, notes, keeps_apart=purpose.keeps_apart)
+            cells = load_cells(
+                file,
+                form,
+                options,
+                notes,
+                keeps_apart=purpose.keeps_apart,
+                keeps_rows=purpose.keeps_rows,
+            )
             return type_cells(path, cells, options, notes, purpose)
 
 
@@ -185,16 +197,9 @@ def type_cells(
     columns = {name: plain_column(column, name in kept, options) for name, column in named}
     loaded = replace(loaded, table=pa.table(columns))
     if cells.is_written and not options.exact:
-        table, is_kept = only_values(loaded.table)
-        if purpose.keeps_gaps and loaded.table.num_columns == 1:
-            is_written = table.column(0).is_valid().to_numpy()
-            is_kept = np.logical_or.accumulate(is_written[::-1])[::-1]
-        elif purpose.levels and not is_kept.all():  # A model is to give each row a result.
-            notes.append(describe_left_out(path, int((~is_kept).sum()), int(is_kept.argmin())))
-        table = table if is_kept.all() else table.filter(is_kept)
-        loaded = replace(loaded, table=table, lines=lines[is_kept])
+        loaded = _choose_rows(loaded, purpose)
         if options.skip_footer is None:
-            check_total(table, loaded.where)
+            check_total(loaded.table, loaded.where)
     is_typed = options.exact and not cells.is_written
     table = loaded.table if is_typed else _type_texts(loaded, options, notes, purpose)
     if purpose.label and purpose.reads_types and not cells.is_written:
@@ -204,6 +209,19 @@ def type_cells(
     notes += (f"{path}, column {quoted(name)}: {ROUNDED_NOTE}" for name in rounded)
     key = loaded.key or _row_index(columns, has_header=bool(cells.separator))
     return replace(loaded, table=table, notes=tuple(notes), key=key)
+
+
+def _choose_rows(loaded: LoadedTable, purpose: TablePurpose) -> LoadedTable:
+    """Leave out the rows without values, unless the purpose needs their places."""
+    table, is_filled = only_values(loaded.table)
+    is_kept = is_filled
+    if loaded.table.num_columns == 1 and (purpose.keeps_gaps or purpose.keeps_rows):
+        is_kept = until_last(table.column(0).is_valid().to_numpy())
+    elif purpose.keeps_rows:
+        table, is_kept = clear_rows(table, is_filled), until_last(is_filled)
+        loaded = replace(loaded, empty_rows=tuple(np.flatnonzero(is_kept & ~is_filled).tolist()))
+    table = table if is_kept.all() else table.filter(is_kept)
+    return replace(loaded, table=table, lines=loaded.lines[is_kept])
 
 
 def _type_texts(

@@ -6,7 +6,6 @@ files that somebody has appended to the first one.
 
 import re
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Final
 
 import numpy as np
@@ -21,7 +20,9 @@ from p2p_aios.tables.notations import matches
 
 TOTAL_COLUMNS: Final = 3
 """The word of a row of totals is in one of so many first columns."""
-LEFT_OUT_NOTE: Final = "rows whose cells are all empty, or repeat the header, get no result"
+EMPTY_CODE: Final = "row_empty"
+EMPTY_MESSAGE: Final = "the cells of this row are all empty, or repeat the header"
+"""The error of a row without values that keeps its place. It is a part of stored outputs."""
 _TOTAL: Final = re.compile(r"(grand )?(totals?|totale|totaal|sum|summe|gesamt|suma|somme):?")
 
 
@@ -49,9 +50,16 @@ def only_values(cells: pa.Table) -> tuple[pa.Table, NDArray[np.bool_]]:
     return cells.select(used or names), is_kept
 
 
-def describe_left_out(path: Path, count: int, kept_before: int) -> str:
-    """Make the note for rows that `only_values` has left out, so that later results move up."""
-    return f"{path}, {count:,} left out (first in row {kept_before + 1:,}): {LEFT_OUT_NOTE}"
+def until_last(is_filled: NDArray[np.bool_]) -> NDArray[np.bool_]:
+    """Tell which rows are not below the last filled one."""
+    return np.logical_or.accumulate(is_filled[::-1])[::-1]
+
+
+def clear_rows(cells: pa.Table, is_filled: NDArray[np.bool_]) -> pa.Table:
+    """Make all cells null in the rows that are not filled, such as a repeated header."""
+    if is_filled.all():
+        return cells
+    return cells.take(pa.array(np.arange(len(cells)), mask=~is_filled))
 
 
 def find_headers(cells: pa.Table) -> Iterator[tuple[int, list[int]]]:

@@ -272,3 +272,14 @@ def test_a_refusal_before_the_body_says_that_the_connection_ends(url):
             response = connection.getresponse()
             assert b"unknown_agent" in response.read()
             assert response.will_close == bool(length)
+
+
+async def test_a_time_with_a_zone_that_the_model_has_not_learned_is_refused(models):
+    (agent,), zoned = agents_of(models, "plans"), ROW | {"joined": "2023-01-05T10:00+09:00"}
+    async with open_hub([agent]) as url, open_http(url) as http:
+        for row, status in (ROW, 200), (zoned, 400):
+            answer = await http.post("/agents/plans", json={"message": json.dumps(row)})
+            assert answer.status_code == status
+    assert "name no zone" in answer.text
+    # Validators and `aios verify answer` still take it, since earlier hubs have answered it.
+    assert agent.skill().read(zoned) == zoned

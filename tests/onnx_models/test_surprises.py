@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -23,13 +24,15 @@ from compute.answers.api import (
     recognize_format,
 )
 from compute.answers.skills import ReadQuestion
+from compute.batch.api import RequestReader, choose_model
 from compute.engines import FormatEntry
+from compute.sdk.batches import open_batch
 from p2p_aios import jobs
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import ModelQuestion
 from tests.cli.conftest import home as home
 from tests.cli.conftest import run as run
-from tests.onnx_models.applying import CLASSIFIER, predict, save, table
+from tests.onnx_models.applying import CLASSIFIER, predict, refusal, save, table
 from tests.onnx_models.applying import aios as aios
 from tests.onnx_models.applying import here as here
 from tests.toy.plugins import installed
@@ -146,11 +149,17 @@ def test_the_export_of_aios_keeps_the_types_of_its_folder(label):
         assert abs(ours - theirs).max() < pd.Timedelta("1 min")
 
 
-def test_durations_get_a_note_that_names_their_unit():
+def test_durations_are_refused_except_in_the_batches_of_earlier_readers(aios):
     save(PAIR)
     pd.DataFrame({"a": np.array([2], "timedelta64[ms]"), "b": 0}).to_parquet("rows.parquet")
-    assert predict("rows.parquet", notes=(notes := []))["prediction"] == [2]
-    assert "as numbers of ms" in notes[0]
+    assert refusal("rows.parquet").startswith("cell_unfit: 'a' has durations")
+    assert "total_seconds" in aios("model predict model.onnx rows.parquet", 1).err
+    third = replace(choose_model("predict", "model.onnx"), request_reader=RequestReader.THIRD)
+    with open_batch("predict", "rows.parquet", "model.onnx", "old.csv", chosen=third) as batch:
+        batch.run_here()
+    assert pd.read_csv("old.csv").prediction.tolist() == [2]
+    assert any("as numbers of ms" in note for note in batch.notes)
+    aios("verify job old.csv")
 
 
 @pytest.mark.parametrize(
@@ -205,24 +214,3 @@ def test_recognizing_a_name_imports_neither_batches_nor_the_executor():
     code = "import sys, compute.formats.onnx.model; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert not {"compute.batch.api", "compute.exact.graph.calls", "numba"} & {*modules}
-
-
-@pytest.mark.parametrize("source", ["rows.csv", "shards"])
-def test_a_row_of_empty_cells_gets_a_note(aios, source):
-    save(PAIR)
-    Path("shards").mkdir()
-    for name in "rows.csv", "shards/0.csv":
-        table("a,b", "3,1", "", ",", "a,b", "5,1", name=name)
-    table("a,b", name="shards/1.csv")
-    told = aios(f"job run predict {source} --model model.onnx --local -o out.csv").err
-    assert pd.read_csv("out.csv").prediction.tolist() == [2, 4]
-    assert told.count("2 left out (first in row 2)") == 1
-
-
-def test_a_trained_model_tells_of_such_a_row_too(aios):
-    lines = [f"{n},{n % 7},{n % 3}" for n in range(90)]
-    jobs.train(table("a,b,y", *lines), label="y", model="linear", local=True, out="model")
-    table("a,b,y", "3,1,0", ",,", "5,1,1")
-    for command in "model predict model", "model score model", "job run predict --local":
-        flags = "--model model -o out.csv" if command.startswith("job") else ""
-        assert "1 left out (first in row 2)" in aios(f"{command} rows.csv {flags}").err

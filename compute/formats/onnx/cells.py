@@ -7,10 +7,17 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from compute.batch.api import RowError
+from compute.batch.api import OpenedTable, RowError
 from compute.exact.graph.form import Tensor
 from compute.exact.quantize import Int64s
-from compute.features.api import doubt_type, naming_cell, read_typed, read_values, transform
+from compute.features.api import (
+    check_type,
+    doubt_type,
+    naming_cell,
+    read_typed,
+    read_values,
+    transform,
+)
 from compute.features.cells import as_text, value_key
 from compute.features.document import DateFeature, NumberFeature, TextFeature, VectorFeature
 from compute.formats.onnx.categories import NONE, map_spellings
@@ -32,6 +39,10 @@ _UNKNOWN: Final = "none of the model's categories; are they rare, or spelled in 
 _TWINS: Final = "taken for one category, but the model has several that differ only in blanks"
 _AS_NONE: Final = "missing, and taken for the model's category 'None'"
 _DURATIONS: Final = "durations, which the model gets as numbers of {}; has it learned that unit?"
+_NO_UNIT: Final = (
+    "{} has durations, but an ONNX file does not say in which unit it takes them; convert the "
+    "column to numbers in the unit of the training, such as seconds by pandas' dt.total_seconds()"
+)
 _INFINITE: Final = "infinite, or too large for the model's type"
 _MISSING: Final = "missing, and the model gets NaN"
 
@@ -40,9 +51,9 @@ class InputReader:
     """One input of a graph, with the names of its columns."""
 
     def __init__(
-        self, model: "Companions", place: int, names: list[str], *, reads_types: bool
+        self, model: "Companions", place: int, names: list[str], source: OpenedTable
     ) -> None:
-        self._reads_types, self._doubts = reads_types, dict[str, None]()
+        self._source, self._doubts = source, dict[str, None]()
         self.names, self._model, self._input = names, model, model.document.inputs[place]
         feature = model.features.features[place] if model.features else None
         self._feature = None if isinstance(feature, VectorFeature) else feature
@@ -105,9 +116,13 @@ class InputReader:
         """Only the features of an export of AIOS tell how a model has learned times."""
         features, use = self._model.features, self._feature
         if features and use:
+            if self._source.refuses_misread:
+                check_type(features, use, column)
             self._doubts |= dict.fromkeys(doubt_type(features, use, column))
-            return read_typed(features, use.name, column) if self._reads_types else column
+            return read_typed(features, use.name, column) if self._source.reads_types else column
         if pa.types.is_duration(column.type):
+            if self._source.refuses_misread:
+                raise Invalid("cell_unfit", _NO_UNIT.format(quoted(name)), columns=[name])
             why = _DURATIONS.format(column.type.unit)
             self._odd_rows[name, why] = column.is_valid().to_numpy()
         return column

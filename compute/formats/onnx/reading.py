@@ -90,10 +90,7 @@ def _read_table(source: TableInput, model: "Companions", rows_max: int) -> Quest
     odd = OddValueTally(model.features, has_trees) if model.features else None
     with source.open() as table:
         found = find_columns(model, table.header, source.options, source.notes)
-        readers = [
-            InputReader(model, place, names, reads_types=table.reads_types)
-            for place, names in enumerate(found)
-        ]
+        readers = [InputReader(model, place, names, table) for place, names in enumerate(found)]
         texts = [name for own in readers if own.takes_texts for name in own.names]
         unsettled = {name for own in readers if not own.has_notation for name in own.names}
         used = [name for names in found for name in names]

@@ -35,7 +35,7 @@ from compute.export.api import (
     prediction_names,
     type_predictions,
 )
-from compute.features.api import doubt_type, inputs_of, naming_cell, read_typed
+from compute.features.api import check_type, doubt_type, inputs_of, naming_cell, read_typed
 from compute.formats.trained.cells import SentColumn, find_inputs
 from compute.formats.trained.model import TrainedFolder
 from p2p_aios.tables.names import column_key, quoted
@@ -123,6 +123,8 @@ def _read_inputs(table: OpenedTable, model: TrainedModel, notes: list[str]) -> Q
         spelled, sent = {}, {}
         errors: dict[int, RowError] = {}
         for (name, key, use), column in zip(inputs, columns, strict=True):
+            if table.refuses_misread:
+                check_type(features, use, part[name])
             doubts |= dict.fromkeys(doubt_type(features, use, part[name]))
             given = read_typed(features, key, part[name]) if table.reads_types else part[name]
             with naming_cell(name, start):

@@ -1,5 +1,6 @@
 import io
 import json
+import re
 from dataclasses import replace
 from datetime import date
 from decimal import Decimal
@@ -15,8 +16,10 @@ from compute.batch.api import check_output, choose_model, counting_passes, read_
 from compute.batch.blocks import ROW_BYTES_MAX
 from compute.batch.parts import RowResult
 from compute.batch.record import ReadingOptions
-from compute.export.model import as_table, write_predictions
-from compute.features.document import AmountNotation, DateNotation, VectorFeature
+from compute.export.model import write_predictions
+from compute.features.api import mark_types
+from compute.features.document import AmountNotation, ColumnType, DateNotation, VectorFeature
+from compute.planning.tables import load_rows
 from compute.sdk.batches import open_batch
 from compute.verify.batch import verify_job
 from p2p_aios.errors import Invalid
@@ -65,11 +68,15 @@ def check_as_predict(source, document, options=PLAIN):
     model = chosen.model.trained.with_decision(
         options.positive, options.threshold and float(options.threshold)
     )
-    told = write_predictions(model, as_table(source, document, read := []), wanted, options.keep)
-    told += [note for note in read if "left out (first in row" in note]
+    loaded = load_rows(source, options.table, features=document, keeps_rows=True)
+    told = write_predictions(
+        model, loaded.table, wanted, options.keep, empty_rows=loaded.empty_rows
+    )
     header, *lines = wanted.getvalue().decode().splitlines()
-    assert out.read_text().splitlines() == [f"{header},error", *(f"{line}," for line in lines)]
-    assert set(notes) == {note for note in told if "formulas" not in note}
+    if not loaded.empty_rows:
+        header, lines = f"{header},error", [f"{line}," for line in lines]
+    assert out.read_text().splitlines() == [header, *lines]
+    assert set(notes) == {note for note in told if not re.search("formulas|without a result", note)}
     return [json.loads(question) for question in questions]
 
 
@@ -90,6 +97,8 @@ def test_predictions_and_warnings_are_those_of_the_model(tmp_path, document, con
         (tmp_path / "in").write_text(content)
     else:
         pq.write_table(pa.table(content), tmp_path / "in")
+        if content["Joined"] is MOMENTS:
+            document = mark_types(document, {"joined": ColumnType.ZONED})
     options = ReadingOptions(keep=("ID",), positive="yes", threshold="0.01")
     sent = check_as_predict(tmp_path / "in", document, options)
     assert all(list(row) == ["Age", "Home town", "Joined", "Note"] for row in sent)
@@ -110,9 +119,9 @@ def test_a_bad_cell_or_line_spoils_no_other_row(tmp_path, document):
     run_file("good.csv", "good.parquet", predictor(document))
     assert len(run_file("bad.csv", "bad.parquet", predictor(document))[0]) == 3
     table = pq.read_table("bad.parquet")
-    assert table[:3] == pq.read_table("good.parquet")
-    assert table["prediction"].null_count == 3
-    errors = [error[:24] for error in table["error"][3:].to_pylist()]
+    assert table[:4] == pq.read_table("good.parquet")
+    assert table["prediction"].null_count == 4
+    errors = [error[:24] for error in table["error"][4:].to_pylist()]
     assert errors == [
         "cell_unfit: column 'age'",
         "row_malformed: the line ",
@@ -129,7 +138,11 @@ def test_a_bad_cell_or_line_spoils_no_other_row(tmp_path, document):
             "text\na\n" + "\n" * 150 + "b\nc,d",
             ["a", *["text_blank"] * 150, "b", "row_malformed"],
         ),
-        ("a.csv", 'id,Text\n1,"a\nb"\n\n2, \ntext,id\nc,3\n', ["a\nb", "text_blank", "c"]),
+        (
+            "a.csv",
+            'id,Text\n1,"a\nb"\n\n2, \ntext,id\nc,3\n',
+            ["a\nb", "text_blank", "row_empty", "c"],
+        ),
         (
             "a.jsonl",
             '{"text":1}\n{"te\n{}\n{"text":"\\ud800"}',

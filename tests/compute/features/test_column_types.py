@@ -2,7 +2,9 @@
 
 import datetime as dt
 import subprocess
+from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 
 import numpy as np
 import pandas as pd
@@ -10,15 +12,16 @@ import pyarrow as pa
 import pytest
 import trio
 
+from compute.batch.api import RequestReader, choose_model
 from compute.contributor.data.row_names import name_rows
 from compute.export.model import load_model
-from compute.export.odd_values import OddValueWarning
 from compute.features.api import decode_features, transform
 from compute.features.document import ColumnType, TypedColumn
 from compute.planning.request import TaskRequest
 from compute.planning.steps import fit_sample, plan_request
 from compute.planning.training_job import plan_training
 from compute.planning.wishes import TaskWishes
+from compute.sdk.batches import open_batch
 from compute.sdk.learning import draft_task
 from compute.sdk.trainings import FitOptions, open_training
 from p2p_aios import jobs
@@ -120,14 +123,23 @@ def test_durations_count_as_seconds_in_every_unit():
         assert (jobs.predict(rows, model=model, **HERE).prediction == LATE).mean() > 0.95
 
 
-def test_a_model_of_ticks_predicts_as_before_and_names_the_cause(folder, aios, capsys):
+def test_a_model_of_ticks_takes_numbers_and_refuses_durations(folder, aios):
     model = train_as_0_14(folder, WAITS)
     assert (model.features.version, float(model.features.features[0].center) > 1e14) == (1, True)
-    with pytest.warns(OddValueWarning, match="bare numbers .* 0.14.0 .* their nanoseconds"):
-        assert (model.predict(WAITS) == LATE).mean() > 0.95
-    jobs.predict(MICROSECONDS, model="old", **HERE)
-    assert "so it gets their microseconds" in capsys.readouterr().err
+    assert (model.predict(WAITS.assign(wait=WAITS.wait.astype("int64"))) == LATE).mean() > 0.95
+    with pytest.raises(Invalid, match=r"cell_unfit.*bare numbers .* 0.14.0"):
+        model.predict(WAITS)
     aios("verify", "model", "old", "--retrain", "old.parquet")
+
+
+def test_a_label_of_durations_is_not_scored_against_bare_numbers(aios):
+    frame = pd.DataFrame({"x": HOURS, "y": HOURS * 3600.5})
+    model, durations = train(frame), frame.assign(y=WAITS.wait)
+    assert model.predict(durations) == pytest.approx(frame.y, abs=3 * 3600)
+    with pytest.raises(Invalid, match="'y' has durations"):
+        model.score(frame, WAITS.wait)
+    durations.to_parquet("rows.parquet")
+    assert "'y' has durations" in aios.run("model", "score", "model", "rows.parquet")[2]
 
 
 @pytest.mark.parametrize("frequency", ["M", "Y"])
@@ -140,20 +152,38 @@ def test_a_model_of_stored_periods_predicts_as_before(folder, frequency):
 
 
 @pytest.mark.parametrize(
-    ("learned", "given", "note"),
-    [(ZONED, LOCAL, "has learned times with a zone"), (LOCAL, ZONED, "features name no zone")],
+    ("learned", "given", "why"),
+    [
+        (ZONED, LOCAL, "has learned times with a zone"),
+        (ZONED, pd.concat([ZONED.astype(str), LOCAL[:1].astype(str)]), "some of these have none"),
+        (LOCAL, ZONED, "features name no zone"),
+        (WAITS.assign(wait=HOURS * 3600), MICROSECONDS, "has learned bare numbers"),
+    ],
+    ids=["zone lost", "one zone lost", "zone added", "durations"],
 )
-def test_a_zone_that_comes_or_goes_gets_a_note(learned, given, note, aios, capsys):
+def test_times_that_a_model_would_misread_are_refused(learned, given, why, aios):
     model = train(learned)
-    for rows in learned, given:
-        capsys.readouterr()
-        jobs.predict(rows, model=model, **HERE)
-        assert (note in capsys.readouterr().err) == (rows is given)
-        rows.to_csv("rows.csv", index=False)
-        told = aios.run("model", "predict", "model", "rows.csv", "-o", f"{rows is given}.csv")[2]
-        assert (note in told) == (rows is given)
-    with pytest.warns(OddValueWarning, match=note):
-        model.predict(given.astype(str))
+    assert (model.predict(learned) == LATE).mean() > 0.9
+    assert (jobs.predict(learned, model=model, **HERE).prediction == LATE).mean() > 0.9
+    for predict in model.predict, partial(jobs.predict, model=model, **HERE):
+        with pytest.raises(Invalid, match=f"cell_unfit.*{why}"):
+            predict(given)
+    given.to_parquet("rows.parquet", index=False)
+    given.to_csv("rows.csv", index=False)
+    for name in ("rows.parquet", "rows.csv") if "at" in given else ("rows.parquet",):
+        for line in "predict model", "predict model/model.onnx", "score model":
+            status, _, told = aios.run("model", *line.split(), name)
+            assert (status, why in " ".join(told.split())) == (1, True)
+
+
+def test_a_batch_of_the_third_reader_goes_on_with_such_times_and_verifies(aios):
+    train(ZONED)
+    LOCAL.to_csv("rows.csv", index=False)
+    third = replace(choose_model("predict", "model"), request_reader=RequestReader.THIRD)
+    with open_batch("predict", "rows.csv", "model", "out.csv", chosen=third) as batch:
+        assert batch.run_here().bad_rows == 0
+    assert any("has learned times with a zone" in note for note in batch.notes)
+    aios("verify", "job", "out.csv")
 
 
 def test_a_process_without_pandas_reads_periods_and_keeps_columns():
