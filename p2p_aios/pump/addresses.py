@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.formats import PACKED_ENDINGS, format_of
 from p2p_aios.tables.s3 import is_s3, object_key
@@ -36,6 +37,11 @@ ENDINGS: Final = {
 }
 """Endings of files, and how they are read."""
 OPTIONS: Final = ("host", "socket", "sslmode", "sslrootcert")
+TLS_ADVICE: Final = (
+    "A server on another machine needs TLS and a valid certificate for the name in the address. "
+    "Add ?sslrootcert=FILE with the certificate of its issuer. Where nobody can intercept the "
+    "connection, ?sslmode=require skips the check, and ?sslmode=disable the encryption too"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,6 +103,11 @@ def parse_source(text: str) -> DataAddress:
     if "://" in text or path.suffix.lower() in ENDINGS or not is_table:
         return parse_place(text)
     return DataAddress(format_of(text) or "csv", text, path=path)
+
+
+def is_local(hosts: str) -> bool:
+    """Tell whether a host, or each in a list with commas, is a Unix socket or the loopback."""
+    return all(host[:1] in ("", "/", "@") or is_loopback(host) for host in hosts.split(","))
 
 
 def _server(text: str, parts: SplitResult, port: int | None) -> DataAddress:

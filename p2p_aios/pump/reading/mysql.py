@@ -16,7 +16,7 @@ import pymysql
 from pymysql.converters import encoders
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.pump.addresses import DataAddress
+from p2p_aios.pump.addresses import TLS_ADVICE, DataAddress, is_local
 from p2p_aios.pump.reading import mysql_catalog as catalog
 from p2p_aios.pump.reading.casting import fit_table, no_text
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
@@ -261,7 +261,7 @@ def connect_mysql(place: DataAddress) -> "pymysql.Connection[Any]":
         "user": place.user or None,
         "database": place.database or None,
         "password": place.secret.encode(),  # The library would encode text as Latin-1.
-        **_encryption(dict(place.options)),
+        **_encryption(place),
     }
     try:
         return pymysql.connect(
@@ -286,13 +286,14 @@ def ask_mysql(connection: "pymysql.Connection[Any]", sql: str) -> list[tuple[Any
         raise fault_of_mysql(error) from None
 
 
-def _encryption(options: dict[str, str]) -> dict[str, Any]:
-    """The options of an address in the words of PyMySQL. Without any, it encrypts if it can.
+def _encryption(place: DataAddress) -> dict[str, Any]:
+    """The options of an address in the words of PyMySQL. By default, another machine is verified.
 
     Raises Invalid(`data_address_wrong`).
     """
+    options = dict(place.options)
     root = options.get("sslrootcert")
-    match options.get("sslmode", "verify-full" if root else "prefer"):
+    match options.get("sslmode", "prefer" if is_local(place.host) and not root else "verify-full"):
         case "prefer":
             return {}
         case "disable":
@@ -334,10 +335,12 @@ def fault_of_mysql(error: pymysql.Error) -> AiosError:
         return Invalid(
             "database_refused",
             f"the certificate of the server is not accepted: {cause.verify_message.rstrip('.')}. "
-            "The address must have the name that is in it, and sslrootcert the file of its issuer",
+            + TLS_ADVICE,
         )
     if number == NO_TLS or isinstance(cause, ssl.SSLError):
-        return Invalid("database_refused", f"the connection cannot be encrypted: {cause or told}")
+        return Invalid(
+            "database_refused", f"the connection cannot be encrypted: {cause or told}. {TLS_ADVICE}"
+        )
     # Not by its class: PyMySQL calls every error that it does not know operational.
     if number in PASSING or number in CLIENT_ERRORS or isinstance(error, pymysql.InterfaceError):
         why = f": {cause.strerror or cause}" if isinstance(cause, OSError) else ""

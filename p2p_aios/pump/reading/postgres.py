@@ -5,7 +5,9 @@ parts. They use the driver of Apache Arrow, which is fast. It does not know all 
 come as text, and become exact values here.
 """
 
+import os
 import re
+import ssl
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -15,10 +17,11 @@ from typing import Any, Final
 import psycopg
 import pyarrow as pa
 from adbc_driver_postgresql import dbapi
+from psycopg import pq
 from psycopg.conninfo import make_conninfo
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.pump.addresses import DataAddress
+from p2p_aios.pump.addresses import TLS_ADVICE, DataAddress, is_local
 from p2p_aios.pump.reading import postgres_catalog as catalog
 from p2p_aios.pump.reading.casting import fit_table
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
@@ -28,6 +31,8 @@ from p2p_aios.pump.sql_quoting import quote_name, quote_query, refuse_rows
 from p2p_aios.tables.dataset import DataColumn
 
 CONNECT_S_MAX: Final = 15
+USUAL_ROOT: Final = "~/.postgresql/root.crt"
+"""Where libpq looks for the certificates of issuers."""
 CASTS: Final = {
     **{kind: origin for origin, kind in DIRECT.items() if kind != "string"},
     "time64[us]": "time",
@@ -274,13 +279,35 @@ def connect(place: DataAddress) -> "psycopg.Connection[tuple[Any, ...]]":
         "client_encoding": "UTF8",
         **dict(place.options),
     }
+    given = {name: value for name, value in given.items() if value}
     try:
-        return psycopg.connect(
-            make_conninfo(**{name: value for name, value in given.items() if value}),
-            autocommit=True,
-        )
+        return psycopg.connect(make_conninfo(**given | _encryption(given)), autocommit=True)
     except psycopg.Error as error:
         raise fault_of_postgres(error) from None
+
+
+def _encryption(given: dict[str, Any]) -> dict[str, str]:
+    """Verify a server on another machine, unless the user has chosen an sslmode anywhere.
+
+    libpq's own default checks nothing, and goes on without TLS if the server declines it.
+    """
+    # These are from the environment, or from the service that PGSERVICE names.
+    defaults = pq.Conninfo.get_defaults()
+    chosen = {
+        option.keyword.decode(): os.fsdecode(option.val)
+        for option in defaults
+        if option.val and (option.val != option.compiled or (option.envvar or b"") in os.environb)
+    } | given
+    is_here = is_local(chosen.get("hostaddr") or chosen.get("host", ""))
+    if chosen.get("sslmode", "" if is_here else "verify-full") != "verify-full":
+        return {}
+    if "sslrootcert" in chosen or os.path.exists(os.path.expanduser(USUAL_ROOT)):
+        return {"sslmode": "verify-full"}
+    # Each driver brings an OpenSSL of its own, which may look for `system` in the wrong place.
+    return {
+        "sslmode": "verify-full",
+        "sslrootcert": ssl.get_default_verify_paths().cafile or "system",
+    }
 
 
 def ask_postgres(
@@ -302,7 +329,9 @@ def fault_of_postgres(error: psycopg.Error) -> AiosError:
     if state and not isinstance(error, psycopg.OperationalError):
         return refuse_rows(state)
     said = str(error).partition("\n")[0].removeprefix("connection failed: ")
-    if ("FATAL:" in said or "certificate" in said) and not any(word in said for word in PASSING):
+    if "FATAL:" not in said and ("certificate" in said or "does not support SSL" in said):
+        return Invalid("database_refused", f"the connection is not safe: {said}. {TLS_ADVICE}")
+    if "FATAL:" in said and not any(word in said for word in PASSING):
         return Invalid("database_refused", f"the database refused: {said}")
     return Unavailable("database_silent", f"the database does not answer: {said}")
 

@@ -29,10 +29,10 @@ def find_postgres() -> Path:
 
 
 @contextmanager
-def serve_postgres(password: str) -> Iterator[str]:
+def serve_postgres(password: str, *settings: str) -> Iterator[str]:
     """Yields the address of an empty database, whose user `aios` has this password.
 
-    Raises Unavailable(`database_missing`).
+    settings: more for the server, each as NAME=VALUE. Raises Unavailable(`database_missing`).
     """
     programs = find_postgres()
     with _server_folder() as folder:
@@ -44,6 +44,7 @@ def serve_postgres(password: str) -> Iterator[str]:
             *("--locale=C", "-A", "scram-sha-256", f"--pwfile={secret}"),
         )
         options = f"-c listen_addresses='' -c unix_socket_directories={folder} -c fsync=off"
+        options += "".join(f" -c {setting}" for setting in settings)
         control = (programs / "pg_ctl", "-D", folder / "data", "-w")
         _run(*control, "-l", folder / "log", "-o", options, "start")
         try:
