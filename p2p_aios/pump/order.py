@@ -48,3 +48,10 @@ class PumpOrder:
     """`all`, `data` without comments and constraints, or `metadata` without rows."""
     reading: Annotated[TableOptions, Since(2)] = DEFAULT_OPTIONS
     """How a file is read."""
+    kept: Annotated[DataTexts, Since(7)] = ()
+    """Columns or tables that stay as they are, although they may tell of hidden columns."""
+
+    @property
+    def hidden(self) -> tuple[str, ...]:
+        """The columns that are dropped, hashed or masked."""
+        return *self.drop, *self.hashed, *self.masked

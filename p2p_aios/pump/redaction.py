@@ -1,5 +1,6 @@
 """Hides values on their way into a dataset: by leaving columns out, by hashes, or by masks.
 
+`hiding` finds the columns of a database that hold the same values as the named ones.
 What is hidden never reaches the disk, except for keys of rows in the journal of an unfinished pump.
 
 A hash is a keyed BLAKE2b (RFC 7693) of 128 bits. Equal values have equal hashes, so tables can
@@ -15,10 +16,13 @@ from typing import TYPE_CHECKING, Final, cast
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.growth import GrowingSource
+from p2p_aios.pump.hiding import Hiding, name_hidden
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.ranges import Bound
+from p2p_aios.pump.reading.sql import SqlSource
 from p2p_aios.pump.source import DataSource, check_columns, open_source
-from p2p_aios.tables.dataset import DataColumn, DataTable
+from p2p_aios.tables.dataset import DataTable
+from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -41,7 +45,7 @@ def open_redacted_source(
     Raises also Invalid: `unknown_column`, `hash_key_wrong`, `pump_option_unfit`.
     """
     source = open_source(place, order, readers, known)
-    if not (order.drop or order.hashed or order.masked):
+    if not order.hidden:
         return source
     try:
         return RedactedSource(source, order, hash_key.encode())
@@ -68,48 +72,43 @@ class RedactedSource:
         if order.hashed and not hmac.compare_digest(mark_of(hash_key.decode()), order.hash_mark):
             raise Invalid("hash_key_wrong", "this is another key than at the beginning")
         self._source, self._key = source, hash_key
-        self._order = order
-        hidden = (*order.drop, *order.hashed, *order.masked)
-        if any(
-            column.name == order.since and self._has(hidden, table, column)
-            for table in source.tables
-            for column in table.columns
-        ):
+        check_columns(source.tables, order.hidden)
+        self._hidden = (
+            source.hidden if isinstance(source, SqlSource) else name_hidden(source.tables, order)
+        )
+        if any(name == order.since for _, name in self._hidden):
             raise Invalid("pump_option_unfit", "the manifest tells values of the column --since")
-        check_columns(source.tables, hidden)
         self.tables: Sequence[DataTable] = tuple(map(self._hide, source.tables))
         self.dialect, self.state = source.dialect, source.state
         self.readers, self.left_out = source.readers, source.left_out
         self.definitions = source.definitions
 
-    def _has(self, chosen: Sequence[str], table: DataTable, column: DataColumn) -> bool:
-        return not set(chosen).isdisjoint(table.spellings(column.name))
-
     def _hide(self, table: DataTable) -> DataTable:
-        """The table as the dataset describes it."""
-        kept = [each for each in table.columns if not self._has(self._order.drop, table, each)]
-        redacted = (*self._order.hashed, *self._order.masked)
-        columns = tuple(
-            replace(each, kind="string", origin="") if self._has(redacted, table, each) else each
-            for each in kept
-        )
-        # Masks of different values can be equal.
-        names = {each.name for each in kept if not self._has(self._order.masked, table, each)}
-        key = table.key if names.issuperset(table.key) else ()
-        return replace(table, columns=columns, key=key, constraints=())
+        """The table as the dataset describes it. A type or a comment may list a column's values."""
+        columns, distinct = [], set()
+        for column in table.columns:
+            way = self._hidden.get((table.title, column.name))
+            if way is Hiding.MASK and column.kind == "bool":
+                why = f"the masks of true and false differ, so {quoted(column.name)} needs --drop"
+                raise Invalid("hidden_value_shown", why)
+            if way is not Hiding.DROP:
+                columns.append(
+                    replace(column, kind="string", origin="", comment="") if way else column
+                )
+            if way in (None, Hiding.HASH):  # Masks of different values can be equal.
+                distinct.add(column.name)
+        key = table.key if distinct.issuperset(table.key) else ()
+        return replace(table, columns=tuple(columns), key=key, constraints=())
 
     def _redact(self, number: int, rows: "pa.Table") -> "pa.Table":
-        table = self._source.tables[number]
-        present = set(rows.column_names)
-        for column in (column for column in table.columns if column.name in present):
-            if self._has(self._order.drop, table, column):
-                rows = rows.drop_columns([column.name])
-                continue
-            place = rows.schema.get_field_index(column.name)
-            if self._has(self._order.hashed, table, column):
-                rows = rows.set_column(place, column.name, self._hashed(rows[column.name]))
-            elif self._has(self._order.masked, table, column):
-                rows = rows.set_column(place, column.name, _masked(rows[column.name]))
+        title = self._source.tables[number].title
+        for name in rows.column_names:
+            way, place = self._hidden.get((title, name)), rows.schema.get_field_index(name)
+            if way is Hiding.DROP:
+                rows = rows.drop_columns([name])
+            elif way:
+                hide = self._hashed if way is Hiding.HASH else _masked
+                rows = rows.set_column(place, name, hide(rows[name]))
         return rows
 
     def _hashed(self, values: "pa.ChunkedArray") -> "pa.ChunkedArray":
@@ -166,10 +165,10 @@ def _hash(key: bytes, value: bytes) -> str:
 
 
 def _masked(values: "pa.ChunkedArray") -> "pa.ChunkedArray":
-    """Letters become x, and digits 0."""
+    """Letters and their marks become x, and digits 0."""
     import pyarrow as pa
     import pyarrow.compute as pc
 
     texts = values.cast(pa.string())
-    letters = pc.replace_substring_regex(texts, pattern=r"\pL", replacement="x")
+    letters = pc.replace_substring_regex(texts, pattern=r"[\pL\pM]", replacement="x")
     return pc.replace_substring_regex(letters, pattern=r"\pN", replacement="0")

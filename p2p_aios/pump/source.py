@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Final, Protocol
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.growth import limit_growth
+from p2p_aios.pump.hiding import HiddenColumns, follow_links
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.ranges import Bound, TableKey
+from p2p_aios.pump.reading.column_links import ColumnLinks, read_links
 from p2p_aios.tables.dataset import DataTable, Definition, Omission
 from p2p_aios.tables.formats import READSTAT_FORMATS
 from p2p_aios.tables.names import quoted
@@ -93,8 +95,8 @@ def open_source(
 
     known: for a dataset that grows, its tables (`growth.limit_growth`).
 
-    Raises Invalid: `pump_not_installed`, `database_refused`, `unknown_table`, `unknown_column`;
-    Unavailable: `database_silent`, `database_busy`; and as `tables.parts.open_parts`.
+    Raises Invalid: `pump_not_installed`, `database_refused`, `unknown_table`, `unknown_column`,
+    `hidden_value_shown`; Unavailable: `database_silent`, `database_busy`; and as `open_parts`.
     """
     if place.dialect in FILES:
         return _open_file(place, order, readers, known)
@@ -114,11 +116,21 @@ def open_source(
                 with naming(table.table.title):
                     adapted[number] = limit_growth(link, table, order.since, known)
         left_out = (*skipped, *(gap for table in adapted for gap in table.left_out))
-        definitions, left_out = read_schema(link, [t.table for t in tables], order, left_out)
-        return SqlSource(link, tuple(adapted), order.sample_ppm, left_out, definitions)
+        described = [table.table for table in tables]
+        hidden = _find_hidden(link, described, order) if order.hidden else {}
+        definitions, left_out = read_schema(link, described, order, left_out, hidden)
+        return SqlSource(link, tuple(adapted), order.sample_ppm, left_out, definitions, hidden)
     except BaseException:
         link.close()
         raise
+
+
+def _find_hidden(link: "SqlLink", tables: Sequence[DataTable], order: PumpOrder) -> HiddenColumns:
+    """The result of a query has no schema, so only its named columns are hidden."""
+    titles = {name for table in tables for name in (table.name, table.title)}
+    check_columns(tables, [*order.hidden, *(name for name in order.kept if name not in titles)])
+    links = ColumnLinks() if order.query else read_links(link)
+    return follow_links(tables, order, links, link.dialect)
 
 
 def _open_tables(

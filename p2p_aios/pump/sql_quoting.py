@@ -1,5 +1,6 @@
 """Names and texts as they stand in SQL, and what databases say when they refuse rows."""
 
+import re
 from typing import Final
 
 from p2p_aios.errors import Invalid
@@ -20,6 +21,11 @@ REASONS: Final = {
     **dict.fromkeys(("P0001", "1644"), "a trigger or function raised an error"),
 }
 """By SQLSTATE of PostgreSQL, and by error number of MySQL. Their own texts repeat values."""
+
+SQLITE_QUOTED: Final = re.compile(
+    r"""'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|/\*.*?\*/""", re.DOTALL
+)
+"""A text, a name in quotes, or a comment."""
 
 
 def quote_name(name: str) -> str:

@@ -142,16 +142,6 @@ CREATE MATERIALIZED VIEW totals AS SELECT 1 AS n""")
     ]
 
 
-def test_a_generated_column_that_may_tell_of_a_hidden_one_is_named(target, caplog):
-    target.run(
-        "CREATE TABLE t (id int, price int, gross int GENERATED ALWAYS AS (price * 2) STORED)"
-    )
-    target.read(drop=("price", "gross"))
-    assert "generated" not in caplog.text
-    target.read(masked=("price",), content="data")
-    assert re.search(r"t\.gross' stay in the dataset.*'price'", caplog.text)
-
-
 @pytest.mark.slow
 def test_replace_renews_a_type_that_has_changed(pg):
     script = """CREATE TYPE e AS ENUM ({});

@@ -165,6 +165,13 @@ class Choice:
         list[str] | None,
         _read(metavar="COLUMN", help="Replace its letters by x and its digits by 0."),
     ] = None
+    keep: Annotated[
+        list[str] | None,
+        _read(
+            metavar="COLUMN",
+            help="Copy this column or table although it may tell of a hidden column.",
+        ),
+    ] = None
     sample: Annotated[
         float, _read(min=0.0001, max=100, metavar="PERCENT", help="Read only some rows.")
     ] = 100.0
@@ -199,6 +206,7 @@ class Choice:
             drop=tuple(self.drop or ()),
             hashed=tuple(self.hash or ()),
             masked=tuple(self.mask or ()),
+            kept=tuple(self.keep or ()),
             hash_mark=mark_of(hash_key()) if self.hash else "",
             sample_ppm=round(self.sample * 10_000),
             since=self.since,

@@ -1,30 +1,15 @@
 """What a dataset gets of the schema of a database beside columns and keys, and what it does not."""
 
-import logging
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.reading.postgres_schema import NOT_KEPT, SqlAsk, read_postgres_schema
 from p2p_aios.pump.reading.sql import SqlLink
-from p2p_aios.pump.sql_quoting import quote_text
+from p2p_aios.pump.sql_quoting import SQLITE_QUOTED, quote_text
 from p2p_aios.tables.dataset import DataTable, Definition, Omission
-from p2p_aios.tables.names import listed, quoted
 
-log = logging.getLogger(__name__)
-
-_GENERATED: Final = {
-    "postgresql": """SELECT nspname || '.' || relname, attname::text FROM pg_attribute
-    JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE attgenerated <> ''""",
-    "mysql": """SELECT table_name, column_name FROM information_schema.columns
-    WHERE table_schema = database() AND extra REGEXP 'VIRTUAL|STORED|PERSISTENT'""",
-    "sqlite": """SELECT t.name AS title, c.name
-    FROM pragma_table_list t, pragma_table_xinfo(t.name) c
-    WHERE t.type = 'table' AND c.hidden > 1""",
-}
-"""Titles of tables, with the columns that the database computes."""
 _MYSQL: Final = (
     """SELECT table_name, 'default', column_name FROM information_schema.columns
     WHERE table_schema = database() AND column_default <> 'NULL'""",
@@ -62,22 +47,19 @@ _CLAUSES: Final = {
     r"\bSTRICT\b[^)]*$": "strict types",
 }
 """What only the text of CREATE TABLE tells in SQLite."""
-_QUOTED: Final = re.compile(r"""'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|/\*.*?\*/""", re.DOTALL)
 
 
 def read_schema(
-    link: SqlLink, tables: Sequence[DataTable], order: PumpOrder, left_out: Sequence[Omission]
+    link: SqlLink,
+    tables: Sequence[DataTable],
+    order: PumpOrder,
+    left_out: Sequence[Omission],
+    hidden: Collection[tuple[str, str]],
 ) -> tuple[tuple[Definition, ...], tuple[Omission, ...]]:
-    """Definitions for these tables, and all that is left out. left_out: what is known of that."""
-    redacted = {*order.drop, *order.hashed, *order.masked}
-    hidden = {
-        (table.title, column.name)
-        for table in tables
-        for column in table.columns
-        if redacted.intersection(table.spellings(column.name))
-    }
-    if hidden and not order.query and order.content != "metadata":
-        _warn_of_generated(link, hidden)
+    """Definitions for these tables, and all that is left out.
+
+    left_out: what is known of that. hidden: titles of tables, with columns whose values are hidden.
+    """
     if order.query or order.content == "data":
         return (), tuple(left_out)
     if link.dialect != "postgresql":
@@ -95,19 +77,6 @@ def read_schema(
     return tuple(definitions), (*(o for o in left_out if (o.kind, o.name) not in kept), *more)
 
 
-def _warn_of_generated(link: SqlLink, hidden: set[tuple[str, str]]) -> None:
-    """hidden: titles of tables, with columns whose values are hidden."""
-    for title, column in link.ask(_GENERATED[link.dialect]):
-        beside = sorted(name for table, name in hidden if table == title)
-        if beside and column not in beside:
-            log.warning(
-                "the values of the generated column %s stay in the dataset. If it is computed from "
-                "%s, they tell what is hidden: then hide it too",
-                quoted(f"{title}.{column}"),
-                listed(beside),
-            )
-
-
 def _list_mysql(ask: SqlAsk, _tables: Sequence[DataTable]) -> Iterator[tuple[str, ...]]:
     for query in _MYSQL:
         yield from ask(query)
@@ -119,7 +88,7 @@ def _list_sqlite(ask: SqlAsk, tables: Sequence[DataTable]) -> Iterator[tuple[str
     )
     for table in tables:
         yield from ((table.name, *row) for row in ask(_SQLITE.format(quote_text(table.name))))
-        words = _QUOTED.sub(" ", texts.get(table.name, ""))
+        words = SQLITE_QUOTED.sub(" ", texts.get(table.name, ""))
         for pattern, kind in _CLAUSES.items():
             if re.search(pattern, words, re.IGNORECASE):
                 yield table.name, kind, ""

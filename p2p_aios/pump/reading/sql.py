@@ -18,6 +18,8 @@ from p2p_aios.tables.names import quoted
 if TYPE_CHECKING:
     import pyarrow as pa
 
+    from p2p_aios.pump.hiding import HiddenColumns
+
 AskSql = Callable[[str], list[tuple[Any, ...]]]
 """Runs SQL, and returns its rows."""
 SAMPLE_ROWS: Final = 1000
@@ -150,6 +152,8 @@ class SqlSource:
     """Share of the rows that is read, in millionths."""
     left_out: tuple[Omission, ...] = ()
     definitions: tuple[Definition, ...] = ()
+    hidden: "HiddenColumns" = field(default_factory=dict)
+    """The columns that a `RedactedSource` must hide."""
     bounds: dict[int, dict[Bound | None, Bound | None]] = field(default_factory=dict)
     """For each table: the bound that follows another one."""
 
