@@ -22,6 +22,7 @@ from compute.studies.rounds.training import RoundsOutcome
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.settings import read_settings, write_settings
+from p2p_aios.errors import InvariantBroken
 from tests.releases.last import LOCK
 
 OPEN = DisclosureRules(allows_two_sites=True, allows_site_figures=True)
@@ -112,7 +113,7 @@ def check_golden(name, algorithm, settings, frames, **options):
                 try:
                     check_version(earlier, own, settings, frames, may_write=False, **options)
                     continue
-                except AssertionError:
+                except AssertionError, InvariantBroken:  # The latter: it has other steps.
                     if not os.environ.get("AIOS_WRITE_VECTORS"):
                         raise
             check_version(earlier := file, own, settings, frames, **options)

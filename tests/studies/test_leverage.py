@@ -62,7 +62,7 @@ def test_longley_runs_under_the_rule(shared):
 
 def test_skewed_terms_and_exposures_run_and_so_does_one_large_count():
     frame = people("poisson").assign(x=lambda f: np.exp(1.5 * f.x), t=lambda f: np.exp(f.t))
-    frame.loc[:2, "g"], frame.loc[:2, "y"], frame.loc[:2, "t"] = "d", [0, 0, 90], 5
+    frame.loc[:2, "g"], frame.loc[:2, "y"], frame.loc[:2, "t"] = "d", [1, 1, 90], 5
     table, _ = fit(frame, "y ~ g + x", "poisson", steps_max=25, offset="log(t)")
     check(table, pooled(frame, "y ~ g + x", "poisson", offset=np.log(frame.t)))
 

@@ -88,7 +88,7 @@ def test_heart_needs_few_steps(shared):
     paths = sorted(shared.glob("data/sites/heart/site-*.csv"))
     sites = [pd.read_csv(path).astype({"cp": int}) for path in paths]
     model = "disease ~ age + sex + C(cp)", "logistic"
-    check(fit(sites, *model, DisclosureRules(), steps_max=11)[0], pooled(pd.concat(sites), *model))
+    check(fit(sites, *model, DisclosureRules(), steps_max=12)[0], pooled(pd.concat(sites), *model))
 
 
 def test_longley(shared):

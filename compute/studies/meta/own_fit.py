@@ -45,6 +45,9 @@ class SiteModel(Protocol):
     @property
     def design(self) -> Design: ...
 
+    def find_small_terms(self, study: StudyFacts) -> Asking[list[ModelTerm]]:
+        """Find the terms with a level or cell that has a small count of one outcome."""
+
     def fit(self, study: StudyFacts) -> Asking[tuple[NewtonFit, Estimates]]:
         """`study.rows` are those of one site. An Invalid leaves that site out."""
 
@@ -84,7 +87,8 @@ class OwnFit:
         except Invalid:
             return Omission.REFUSED
         judged = _judge(design, fit, estimates)
-        for place in _find_small_cells(design, alone, rows):
+        small = _answer_at_home(self.model.find_small_terms(alone), rows)
+        for place in _find_small_cells(design, small, alone, rows):
             judged[place] = Omission.CELL
         return judged
 
@@ -124,10 +128,15 @@ def _judge(design: Design, fit: NewtonFit, estimates: Estimates) -> list[SiteEst
     return judged
 
 
-def _find_small_cells(design: Design, alone: StudyFacts, rows: SiteRows) -> list[int]:
+def _find_small_cells(
+    design: Design, by_outcome: list[ModelTerm], alone: StudyFacts, rows: SiteRows
+) -> list[int]:
     """Find the coefficients that can describe a small cell: if that is a reference, these include
-    the intercept and all terms with one of its columns."""
-    columns: set[str] = set()
+    the intercept and all terms with one of its columns.
+
+    by_outcome: the terms whose cells are small once the outcome divides them.
+    """
+    columns = {factor.column for term in by_outcome for factor in term}
     for term in design.terms:
         if _has_small_cell(tuple(_simplify(factor, design) for factor in term), alone, rows):
             columns.update(factor.column for factor in term)

@@ -16,7 +16,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from compute.exact.quantize import Float64s
+from compute.exact.quantize import Float64s, Int64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, together
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX
 from compute.studies.regression.categories import find_categories
@@ -62,6 +62,8 @@ class Design:
     levels: tuple[tuple[Factor, tuple[str, ...]], ...]
     terms: tuple[ModelTerm, ...] = field(default=(), compare=False)
     """In the order of the formula, which is not that of `columns`."""
+    splits: tuple[Split, ...] = field(default=(), compare=False)
+    """The factors that divide the rows into cells. An outcome with two numbers is among them."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -131,8 +133,9 @@ def plan_design(
         # The mean's part keeps a column that varies only by rounding from being magnified.
         part = mean if intercepts is None else mean / 2**20
         scales.append(float((variance + part**2).sqrt()) or 1.0)
-    coded = tuple(levels.items())
-    return Design(intercepts or (), columns, tuple(centres), tuple(scales), coded, tuple(terms))
+    scaled = columns, tuple(centres), tuple(scales)
+    cells = tuple(splits.items())
+    return Design(intercepts or (), *scaled, tuple(levels.items()), tuple(terms), cells)
 
 
 def check_counts(counts: Sequence[int], name: str, study: StudyFacts) -> None:
@@ -142,6 +145,24 @@ def check_counts(counts: Sequence[int], name: str, study: StudyFacts) -> None:
             f"{quoted(name)} has a level or cell with fewer than {study.rules.cell_min} rows; "
             "leave it out of the model, merge its levels, or select the common ones with --where",
         )
+
+
+def count_cells(splits: Sequence[Split]) -> int:
+    return prod(2 if isinstance(by, int) else len(by) for _, by in splits)
+
+
+def place_in_cells(splits: Sequence[Split], chunk: RowChunk) -> Int64s:
+    """Find each row's cell in the table that crosses these factors."""
+    cells = np.zeros(len(chunk), np.int64)
+    for factor, by in splits:
+        if isinstance(by, int):
+            cells = cells * 2 + _hash_bits(factor, chunk)[:, by]
+        elif isinstance(by, NaturalSpline):
+            interval = np.searchsorted(by.knots[1:-1], chunk.numbers(factor.column))
+            cells = cells * len(by) + interval
+        else:
+            cells = cells * len(by) + chunk.codes(factor.column, by).clip(0)
+    return cells
 
 
 def _find_split(factor: Factor, study: StudyFacts) -> Asking[Split | None]:
@@ -224,8 +245,7 @@ class CountCrossing:
 
     @property
     def layout(self) -> SumLayout:
-        cells = prod(2 if isinstance(by, int) else len(by) for _, by in self.splits)
-        return ((2 * cells, COUNT_BITS),)
+        return ((2 * count_cells(self.splits), COUNT_BITS),)
 
     def measure(self, rows: SiteRows) -> list[int]:
         counts = rows.add(self._count)
@@ -233,15 +253,7 @@ class CountCrossing:
         return [n for count in counts for n in (count, count and (1 if count == whole else 2))]
 
     def _count(self, chunk: RowChunk) -> list[int]:
-        cells = np.zeros(len(chunk), np.int64)
-        for factor, by in self.splits:
-            if isinstance(by, int):
-                cells = cells * 2 + _hash_bits(factor, chunk)[:, by]
-            elif isinstance(by, NaturalSpline):
-                interval = np.searchsorted(by.knots[1:-1], chunk.numbers(factor.column))
-                cells = cells * len(by) + interval
-            else:
-                cells = cells * len(by) + chunk.codes(factor.column, by).clip(0)
+        cells = place_in_cells(self.splits, chunk)
         counted = np.ones(len(chunk), bool)
         for factor in self.slopes:
             counted &= factor.numbers(chunk) != 0

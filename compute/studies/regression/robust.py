@@ -34,7 +34,7 @@ DISCLOSES: Final = (
 DISCLOSES_PERSONS: Final = (
     "No identifier of a person leaves, but the numbers of persons, and of those with several rows, "
     "are summed. So are the persons and rows of each level and on each side of a mean, even if "
-    "few. A cell of an interaction that has enough rows can still have fewer persons."
+    "few."
 )
 
 

@@ -19,6 +19,7 @@ from compute.studies.kinds.regress.settings import RegressSettingsV2, make_setti
 from compute.studies.meta import api as meta
 from compute.studies.mixed import api as mixed
 from compute.studies.propensity import weights as propensity
+from compute.studies.regression import outcome_cells as cells
 from compute.studies.regression import robust
 from compute.studies.regression.design import DESIGN_STEPS_MAX
 from compute.studies.regression.estimates import tabulate_estimates
@@ -44,9 +45,14 @@ def conduct(settings: RegressSettingsV2, study: StudyFacts) -> Asking[StudyResul
     preparing = prepare(settings.plain, study)
     if settings.random_intercept:
         _, prepared = yield from together(mixed.check_sites(study), preparing)
-        result = yield from mixed.fit_mixed(prepared.question, settings.family == "logistic", study)
     else:
         prepared = yield from preparing
+    if not settings.meta:  # There, each site judges its own cells.
+        small = yield from cells.find_small_in_regression(prepared.question, settings.person, study)
+        cells.refuse_small(small, settings.person, study)
+    if settings.random_intercept:
+        result = yield from mixed.fit_mixed(prepared.question, settings.family == "logistic", study)
+    else:
         result = yield from _fit_fixed(settings, prepared, study)
     of_outcome = StudyResult({}, prepared.facts, _advise_on_risks(settings, prepared))
     return meta.hide_events(result.joined(of_outcome))
@@ -64,6 +70,9 @@ def _fit_fixed(
         return (yield from _fit_each_site(model, settings, study)).joined(balance)
     fit, estimates = yield from model.fit(study)
     hidden, notes = hide_intercepts(question, study.rules)
+    if not hidden and (yield from _has_small_site(question, settings.person, study)):
+        hidden = len(question.design.intercepts)
+        notes = ["The sites' intercepts are not shown: one would give a small count of outcomes."]
     measures = _choose_measures(judge_fit(prepared, fit, study.rows), settings, prepared)
     result = tabulate_estimates(model.design, estimates, hidden).joined(measures).joined(balance)
     return replace(result, warnings=[*result.warnings, *notes])
@@ -80,6 +89,15 @@ def _fit_each_site(
         sites = len(study.sites) - study.empty_sites
         robust.warn_of_few(count // sites, f"{units} at an average site", study)
     return (yield from meta.pool_fits(model, settings.meta_method, study, settings.formula.outcome))
+
+
+def _has_small_site(question: SumIrls, person: str | None, study: StudyFacts) -> Asking[bool]:
+    """Tell whether a site with an intercept of its own has a small count of the outcome."""
+    whole = cells.count_outcome(question, person, study)
+    if not (question.settings.site_intercepts and whole.outcome and cells.checks_outcome(study)):
+        return False
+    (sites,) = yield cells.FlagSmallOutcome(whole)
+    return sites > 0
 
 
 def hide_intercepts(question: SumIrls, rules: DisclosureRules) -> tuple[int, list[str]]:
@@ -128,6 +146,7 @@ def _advise_on_risks(settings: RegressSettingsV2, prepared: PreparedModel) -> li
 def _discloses(settings: RegressSettingsV2, rules: DisclosureRules) -> str:
     said = ["The other sites see the sums of products of all terms and the outcome."]
     if rules.cell_min > 1:
+        said.append(cells.DISCLOSES)
         said.append(
             "A fit in which one row has nearly all the leverage or weight gives no result. By "
             "then the other sites have seen its sums, and how many sites have such a row."
@@ -164,7 +183,7 @@ ALGORITHM: Final = Algorithm(
     make_settings,
     needs,
     conduct,
-    steps_max=1 + DESIGN_STEPS_MAX + propensity.PROPENSITY_STEPS_MAX + FIT_STEPS_MAX,
+    steps_max=3 + DESIGN_STEPS_MAX + propensity.PROPENSITY_STEPS_MAX + FIT_STEPS_MAX,
     discloses=_discloses,
     options=RegressOptions,
     checks=lambda settings: DataChecks(

@@ -16,6 +16,8 @@ from compute.studies.regression.estimates import Estimates, estimates_of
 from compute.studies.regression.glm import COLLINEAR_DIGITS, GLM_STEPS_MAX, fit_glm, restore_units
 from compute.studies.regression.irls import SumIrls
 from compute.studies.regression.newton import NewtonFit, SymmetricSolver, take_first_step
+from compute.studies.regression.outcome_cells import find_small_in_regression
+from compute.studies.regression.terms import ModelTerm
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 from p2p_aios.errors import Invalid
@@ -38,6 +40,9 @@ class RegressionModel:
     @property
     def design(self) -> Design:
         return self.question.design
+
+    def find_small_terms(self, study: StudyFacts) -> Asking[list[ModelTerm]]:
+        return find_small_in_regression(self.question, self.person, study)
 
     def fit(self, study: StudyFacts) -> Asking[tuple[NewtonFit, Estimates]]:
         """Return the fit as `fit_glm` does, and the estimates. Raises as it and `count_persons`."""

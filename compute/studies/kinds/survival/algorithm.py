@@ -18,6 +18,7 @@ from compute.studies.kinds.survival.curves import CURVE_STEPS_MAX, estimate_curv
 from compute.studies.kinds.survival.episodes import check_episodes
 from compute.studies.kinds.survival.follow_up import (
     CompetingFollowUp,
+    FollowUp,
     find_outcomes,
     is_among,
     name_outcomes,
@@ -29,9 +30,10 @@ from compute.studies.kinds.survival.settings import SurvivalSettings, SurvivalSe
 from compute.studies.meta import api as meta
 from compute.studies.options import as_tuple
 from compute.studies.propensity import weights as propensity
-from compute.studies.regression.design import DESIGN_STEPS_MAX, plan_design
+from compute.studies.regression.design import DESIGN_STEPS_MAX, Design, plan_design
 from compute.studies.regression.formula import parse_terms
 from compute.studies.regression.knots import spline_discloses
+from compute.studies.regression.outcome_cells import DISCLOSES, refuse_small
 from compute.studies.regression.terms import (
     CATEGORY,
     WITH_REFERENCE,
@@ -168,9 +170,10 @@ def conduct(settings: SurvivalSettingsV2, study: StudyFacts) -> Asking[StudyResu
     value = follow_up.event_value
     ends = CompetingFollowUp(settings.time, settings.event, value, settings.competing)
     has_curves, cautions = yield from check_episodes(settings, ends, study, tolerance)
+    can_compare = yield from _check_events(settings, follow_up, design, study)
     groups = dict(design.levels)[settings.by] if settings.by else ("all",)
-    estimating = estimate_curves(settings, ends, groups, study, tolerance, has_curves)
-    if settings.terms:
+    estimating = estimate_curves(settings, ends, groups, study, tolerance, has_curves, can_compare)
+    if settings.terms and can_compare:
         fitting = cox_model.fit_cox(settings, follow_up, design, events, study, tolerance, weights)
         curves, fit = yield from together(estimating, fitting)
         survival = [(line.time, float(line.estimate)) for line in curves.pooled if line.events]
@@ -182,6 +185,27 @@ def conduct(settings: SurvivalSettingsV2, study: StudyFacts) -> Asking[StudyResu
     facts = {"event_value": value, "references": design.references, **named}
     result = StudyResult({}, facts, [*notes, *doubts, *cautions])
     return result.joined(curves.result).joined(model).joined(balance)
+
+
+def _check_events(
+    settings: SurvivalSettingsV2, follow_up: FollowUp, design: Design, study: StudyFacts
+) -> Asking[bool]:
+    """Tell whether tests and hazard ratios would keep the few events of a level hidden.
+
+    Curves hide them, so --by alone still gets these. Raises Invalid(`model_disclosive`).
+    """
+    small = yield from cox_model.find_few_events(follow_up, design, settings.person, study)
+    if settings.meta:  # Each site judges its own fit, but the groups are also tested together.
+        small = [term for term in small if term == (settings.by,)]
+    if not small:
+        return True
+    if settings.terms != ((settings.by,),):
+        refuse_small(small, settings.person, study)
+    study.warnings.append(
+        "The groups have no test and no hazard ratio, since these would show a small count of "
+        "events. To compare them, merge groups with fct_collapse() in --derive."
+    )
+    return False
 
 
 def _weigh(
@@ -208,6 +232,7 @@ def _discloses(settings: SurvivalSettingsV2, rules: DisclosureRules) -> str:
         said.append("They see the sums of the log-rank test within sites.")
     if settings.terms:
         said.append(cox_model.cox_discloses(settings, rules))
+        said.append(DISCLOSES if rules.cell_min > 1 else "")
     if settings.propensity:
         said.append(propensity.DISCLOSES)
     said.append(spline_discloses(_all_terms(settings), rules))
@@ -233,7 +258,7 @@ ALGORITHM: Final = Algorithm(
     needs,
     conduct,
     steps_max=max(2 * LEVEL_STEPS_MAX + 3, DESIGN_STEPS_MAX, propensity.PROPENSITY_STEPS_MAX)
-    + 1  # check_episodes
+    + 2  # check_episodes, _check_events
     + max(cox_model.COX_STEPS_MAX, CURVE_STEPS_MAX)
     + 1,  # assess_cox
     discloses=_discloses,

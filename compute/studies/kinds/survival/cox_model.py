@@ -25,6 +25,8 @@ from compute.studies.regression.estimates import (
 )
 from compute.studies.regression.irls import RowWeights
 from compute.studies.regression.newton import NEWTON_STEPS_MAX, NewtonFit, maximise
+from compute.studies.regression.outcome_cells import CountOutcomeCells, find_small_terms
+from compute.studies.regression.terms import ModelTerm
 from compute.studies.result import Figure, StudyResult
 from compute.studies.rules import DisclosureRules
 from p2p_aios.errors import Invalid
@@ -90,6 +92,14 @@ def fit_cox(
     return CoxFit(result, (model, fit))
 
 
+def find_few_events(
+    follow_up: FollowUp, design: Design, person: str | None, study: StudyFacts
+) -> Asking[list[ModelTerm]]:
+    """Find the terms with a level whose few events a standard error would show."""
+    events = CountOutcomeCells(follow_up, False, person, study.rules.cell_min)
+    return find_small_terms(events, design.terms, design, study)
+
+
 def assess_cox(fit: CoxFit, survival: PooledSurvival) -> Asking[StudyResult]:
     """Add the concordance and the test of proportional hazards, which needs the life table."""
     if fit.assessable is None:
@@ -129,6 +139,9 @@ class SiteCoxModel:
     @property
     def design(self) -> Design:
         return self.model.design
+
+    def find_small_terms(self, study: StudyFacts) -> Asking[list[ModelTerm]]:
+        return find_few_events(self.model.follow_up, self.design, self.model.person, study)
 
     def fit(self, study: StudyFacts) -> Asking[tuple[NewtonFit, Estimates]]:
         """Raises Invalid: `model_disclosive`, `model_not_converged`."""

@@ -45,6 +45,7 @@ def estimate_curves(
     study: StudyFacts,
     tolerance: float,
     has_curves: bool,
+    has_tests: bool,
 ) -> Asking[EstimatedCurves]:
     """has_curves: false if events repeat. Then the result only counts rows and events."""
     cell_min, asked = study.rules.cell_min, read_times(settings)
@@ -73,7 +74,7 @@ def estimate_curves(
     if not has_curves:
         return EstimatedCurves(result, pooled)
     result = tabulate_curves(shown, grid, bool(settings.competing), cell_min).joined(result)
-    if len(groups) > 1:
+    if len(groups) > 1 and has_tests:
         stratified = yield from stratified_log_rank(question, strata)
         result = result.joined(_compare_pooled(settings, list(curves.values())))
         result = result.joined(StudyResult({"log_rank_stratified": stratified}))
