@@ -14,6 +14,7 @@ from compute.studies.registry import KINDS, find_algorithm
 from compute.studies.rows import RowNeeds
 from compute.studies.training.outcome import unpack_outcome
 from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import FIRST_KINDS_MAX, StudyKind
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 from tests.live.aios_here import AiosHere
@@ -32,6 +33,7 @@ ROWS = pd.DataFrame(
         "late": HOURS > 100,
     }
 )
+LOCAL = ROWS.assign(at=ROWS["at"].dt.tz_localize(None))
 
 
 def write_sites(folder, second=ROWS):
@@ -88,9 +90,46 @@ def test_a_model_names_its_types(tmp_path):
     assert unpack_outcome(result).features.types == types
 
 
-def test_a_zone_that_only_some_sites_have_gets_a_warning(tmp_path):
-    sites = write_sites(tmp_path, ROWS.assign(at=ROWS["at"].dt.tz_localize(None)))
+def test_a_zone_that_only_some_sites_have_is_refused_where_it_matters(tmp_path):
+    sites = write_sites(tmp_path, LOCAL)
     assert "none at 'site-1'" in str(run_on_files(sites, "describe").warnings)
+    training = {"label": "late", "model": "linear"}
+    with pytest.raises(Invalid, match=r"sites_differ.*'at'.*no time zone"):
+        run_on_files(sites, "train", **training)
+    assert run_on_files(sites, "train", ignore=["at"], **training).facts["rows"] == 240
+
+
+def test_durations_beside_bare_numbers_are_refused(tmp_path):
+    sites = write_sites(tmp_path)
+    ROWS.assign(wait=60 * HOURS)[120:].to_parquet(sites[1], index=False)
+    for kind, options in (
+        ("regress", {"formula": "cost ~ wait"}),
+        ("regress", {"formula": "cost ~ I(wait > 6000)"}),
+        ("train", {"label": "wait", "model": "linear"}),
+    ):
+        with pytest.raises(Invalid, match=r"sites_differ.*'wait'"):
+            run_on_files(sites, kind, **options)
+
+
+@pytest.mark.parametrize("suffix", ["csv", "parquet"])
+def test_a_local_time_is_not_subtracted_from_one_with_a_zone(tmp_path, suffix):
+    rows = pd.DataFrame({"at": ROWS["at"], "local": LOCAL["at"], "again": LOCAL["at"]})
+    rows = rows + pd.Timedelta(hours=3)
+    getattr(rows, f"to_{suffix}")(file := tmp_path / f"a.{suffix}", index=False)
+    with pytest.raises(Invalid, match="'at' has a time zone, but 'local' has none"):
+        snap(file, derive="days = at - local")
+    assert set(cells_of(snap(file, derive="days = again - local"))["days"]) == {0}
+
+
+def test_own_files_need_the_zone_of_the_public_rows(tmp_path):
+    sites = write_sites(tmp_path, LOCAL)
+    public = ROWS[["at", "late"]].assign(at=ROWS["at"] + pd.Timedelta(minutes=7))
+    public.to_parquet(tmp_path / "public.parquet")
+    options = "--label", "late", "--epsilon", 1, "--public", tmp_path / "public.parquet"
+    aios = AiosHere({"AIOS_HOME": str(tmp_path / "home")})
+    status, _, errors = aios.run("study", "train", *sites, *options, "-o", tmp_path / "model")
+    assert status
+    assert "b: the model has learned times with a zone" in " ".join(errors.split())
 
 
 @pytest.mark.parametrize("reads_types", [True, False])
@@ -100,19 +139,23 @@ def test_a_model_is_scored_on_what_it_has_learned(tmp_path, reads_types):
     with open_training(first, model, options) as training:
         training.plan = plan_training(first, options, reads_types=reads_types)
         training.run_here()
+    if not reads_types:
+        with pytest.raises(Invalid, match=r"study_column_unfit.*'wait' has durations"):
+            run_on_files([first, first], "score", model=model)
+        ROWS.assign(wait=ROWS.wait.dt.as_unit("ns").astype("int64")).to_parquet(first)
     result = run_on_files([first, second if reads_types else first], "score", model=model)
     assert frame_of(result, "metrics").set_index("metric").estimate["auc"] > 0.99
-    assert ("gets their ticks" in str(result.warnings)) != reads_types
 
 
-def test_a_score_warns_of_a_zone_that_the_sites_lack(tmp_path):
+def test_a_score_refuses_a_zone_that_the_sites_lack(tmp_path):
     sites, model = write_sites(tmp_path), tmp_path / "model"
     with open_training(sites[0], model, FitOptions(label="late", model="linear")) as training:
         training.run_here()
     assert "zone" not in str(run_on_files(sites, "score", model=model).warnings)
-    ROWS.assign(at=ROWS["at"].dt.tz_localize(None)).to_parquet(local := tmp_path / "local.parquet")
-    result = run_on_files([local, local], "score", model=model)
-    assert "'at' has no time zone, and counts as UTC" in str(result.warnings)
+    LOCAL.to_parquet(local := tmp_path / "local.parquet")
+    for files in [local, local], [sites[0], local]:
+        with pytest.raises(Invalid, match=r"study_column_unfit.*'at'.* their zone"):
+            run_on_files(files, "score", model=model)
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from compute.studies.derived.compact_dates import are_dates
 from compute.studies.derived.evaluation import add_derived, merge_labels
 from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.fitting import KindChecker, fit_header
+from compute.studies.derived.lineage import find_sources
 from compute.studies.rows import CellKind, RowNeeds, match_column, spell_level
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.codebooks import Codebook, Codebooks
@@ -76,6 +77,7 @@ class StudyCells:
         checker = KindChecker(self.kinds, self.derived, self._may_have_codes, has_dates)
         for column in self.derived:
             self.kinds[column.name] = checker.check(column)
+            self._check_zones(column)
         checker.refuse_compact_dates(needs.elapsed)
         books = {name: self._spell_codebook(name) for name in offered if name in table.codebooks}
         self.codebooks = extend_codebooks(books, self.derived)
@@ -196,6 +198,20 @@ class StudyCells:
         values = (*term.values, *spell_shared(term.values, codebook_of(name, self.codebooks)))
         texts = self._levels(name, pa.chunked_array([values], pa.string()))
         return list(texts.drop_null().to_pylist())
+
+    def _check_zones(self, column: DerivedColumn) -> None:
+        """Refuse to bring times in UTC together with local ones."""
+        sources = (
+            match_column(n, self._offered) for n in find_sources(self.derived, [column.name])
+        )
+        types = {name: self._table.types[name] for name in sources if name in self._offered}
+        zones = {bool(kind.tz): name for name, kind in types.items() if pa.types.is_timestamp(kind)}
+        if len(zones) > 1:
+            raise Invalid(
+                "study_column_unfit",
+                f"in the derived column {quoted(column.name)}, {quoted(zones[True])} has a time "
+                f"zone, but {quoted(zones[False])} has none; give its times their zone",
+            )
 
     def _has_compact_dates(self, name: str) -> bool:
         if name not in self._offered or self.kinds[name] not in ("number", "text"):

@@ -14,13 +14,14 @@ from compute.export.api import TrainedModel
 from compute.fairness.tally import Decisions, decide, positive_of
 from compute.features.api import (
     TableColumns,
+    doubt_type,
     inputs_of,
     number_groups,
     plain_types,
     read_labels,
     read_typed,
 )
-from compute.features.document import COLUMNS_MAX, FeatureText, TypedColumn
+from compute.features.document import COLUMNS_MAX, FeaturesDocument, FeatureText, TypedColumn
 from compute.models.decision import softmax
 from compute.models.metrics import log_odds
 from compute.studies.algorithm import COUNT_BITS
@@ -312,6 +313,7 @@ def _add_labelled(
         levels = inputs_of(model.features).purpose.levels
         learned = {**levels, column_key(label.name): settings.model.classes}
         cells = merge_unknown(with_periods(chunk.table), codebooks, learned, [])
+        _check_types(model.features, cells, name)
         try:
             given = read_typed(model.features, model.features.label.name, cells[name])
             truth, is_labelled = read_labels(label, given, settings.model.missing)
@@ -326,6 +328,14 @@ def _add_labelled(
         return list(total)
 
     return rows.add(add_chunk)
+
+
+def _check_types(features: FeaturesDocument, cells: pa.Table, label: str | None) -> None:
+    """Refuse durations and times that the model would misread. The message repeats no cell."""
+    doubts = [*TableColumns(cells).doubt_types(features)]
+    doubts += doubt_type(features, features.label, cells[label])
+    if doubts:
+        raise Invalid("study_column_unfit", doubts[0])
 
 
 def _without_cells(fault: Invalid) -> Invalid:

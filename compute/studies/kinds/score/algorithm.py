@@ -130,7 +130,7 @@ def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
         if lacking := study.sites_with(own, "absent") if own in study.kinds else study.sites:
             why = f"column {quoted(name)} is not offered at {listed(lacking)}"
             raise Invalid("unknown_column", why)
-    if isinstance(settings, ScoreSettingsV4):
+    if isinstance(settings, ScoreSettingsV4) and study.version == 4:  # Now the sites refuse.
         study.warnings.extend(_doubt_types(settings, study))
     if not settings.images:
         return _score(settings, study)
