@@ -22,7 +22,8 @@ from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows, match_column
 from compute.studies.spelling import FoldedLevel, level_key, natural_order, place_labels
-from p2p_aios.tables.names import column_key
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, quoted
 
 LABEL_BYTES_MAX: Final = 200
 """A longer value is free text. Its rows count as rare."""
@@ -87,6 +88,20 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
         order = yield from order_by_codes(column, levels.names, study)
         return replace(_put_in_order(levels, order), is_coded=bool(order))
     return levels
+
+
+def refuse_merged(column: str, study: StudyFacts) -> None:
+    """Refuse levels of a model that one site writes in two ways, and another reads as numbers.
+
+    Raises Invalid(`study_column_unfit`).
+    """
+    is_respelled = study.version > 4 and column_key(column) in study.respelled
+    if is_respelled and study.sites_with(match_column(column, study.kinds), "number"):
+        raise Invalid(
+            "study_column_unfit",
+            f"column {quoted(column)} has values such as 1.1 and 1.10, which would count as one "
+            "level; if they differ, all sites must name it with --text, and else --recode one",
+        )
 
 
 def has_fractions(names: Sequence[str]) -> bool:

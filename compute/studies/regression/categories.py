@@ -12,6 +12,7 @@ from compute.studies.descriptive.levels import (
     given_order,
     levels_allowed,
     order_levels,
+    refuse_merged,
 )
 from compute.studies.outcomes import known_positive
 from compute.studies.regression.terms import PLAIN, WITH_REFERENCE, Factor
@@ -34,6 +35,7 @@ def find_categories(factor: Factor, study: StudyFacts) -> Asking[tuple[str, ...]
     Raises Invalid: `model_disclosive`, `study_column_unfit`.
     """
     column, may_be_number = factor.column, study.version > 1 and factor.form == PLAIN
+    refuse_merged(column, study)
     levels = yield from find_levels(column, study)
     if may_be_number and (levels.has_too_many or levels.rare):
         yield from _refuse_numbers(column, study)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from compute.studies.algorithm import Asking, StudyFacts
-from compute.studies.descriptive.levels import Levels, find_levels, order_levels
+from compute.studies.descriptive.levels import Levels, find_levels, order_levels, refuse_merged
 from compute.studies.outcomes import is_yes, known_positive, names_censoring
 from compute.studies.regression.design import check_counts
 from compute.studies.regression.terms import NUMERAL
@@ -26,6 +26,7 @@ class ModelledValue:
 
 def find_two_values(column: str, role: str, study: StudyFacts) -> Asking[Levels]:
     """role: the column in a message. Raises Invalid: `study_column_unfit`, `model_disclosive`."""
+    refuse_merged(column, study)
     found = yield from find_levels(column, study, most=2)
     check_counts([found.rare], column, study)
     if len(found.names) != 2 or found.rare:

@@ -28,6 +28,7 @@ from compute.studies.training.binning import ValueGrid, find_grid
 from compute.studies.training.categories import find_values, limit_values, summary_of
 from compute.studies.training.counting import RowScope, SiteTable
 from compute.studies.training.profiles import ColumnProfile, ScaledFeature
+from compute.studies.training.twins import check_twins
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
@@ -106,9 +107,12 @@ def _fit_categories(
     )
     if not (kept := dict(summary.counts().most_common(most))):
         return f"none of its values has {rules.cell_min} {'persons' if scope.person else 'rows'}"
+    identifier = None if is_named else identify(summary, 1)
+    if not identifier:
+        yield from check_twins(summary, False, scope, study)
     if gaps + filled - max(kept.values()) < rules.cell_min:
         return _CONSTANT
-    if not is_named and (identifier := identify(summary, 1)):
+    if identifier:
         return identifier.why
     if sum(kept.values()) < filled * (1 if len(kept) == most else 1 - STRAY_SHARE):
         flags = " without trees (--allow-trees) or --allow-wide-models"

@@ -23,6 +23,7 @@ from compute.studies.training.counting import RowScope
 from compute.studies.training.doubts import doubt_amount, doubt_classes, doubt_fractions
 from compute.studies.training.profiles import ColumnProfile, profile_column
 from compute.studies.training.table import CLASSES_MAX, LABEL_MAX
+from compute.studies.training.twins import check_twins
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 
@@ -54,6 +55,7 @@ def find_label(
         if reading is None:
             raise _unfit(name, "has cells that are no numbers; the sites name gaps with --missing")
         return NumberLabel(name, "0", "1", reading.notation), profile, summary
+    yield from check_twins(summary, True, scope, study)
     if is_many:
         raise _unfit(name, f"needs at most {most} classes, or only numbers for a regression")
     if len(classes) > (most := limit_values(study)):

@@ -16,6 +16,7 @@ from compute.features.api import (
     TableColumns,
     count_common,
     decode_features,
+    doubt_type,
     has_copies,
     hash_rows,
     input_columns,
@@ -49,6 +50,7 @@ from compute.studies.training.own_spellings import note_merged_cells
 from compute.studies.training.shortcuts import judge_shortcuts
 from compute.studies.training.summing import answer_all
 from compute.studies.training.table import CodedRows, PooledTable
+from compute.studies.training.twins import has_twins, refuse_twins
 from p2p_aios.codec.schema import decode
 from p2p_aios.errors import Invalid
 from p2p_aios.progress import ProgressEvent
@@ -59,7 +61,7 @@ UNFIT_SHARE: Final = 0.1
 
 
 def check(study: OwnStudy[PrivateSettings]) -> None:
-    """Raises Invalid: `wish_malformed`, `sites_differ`, `persons_repeated`."""
+    """Raises Invalid: `wish_malformed`, `sites_differ`, `persons_repeated`, as `_check_values`."""
     start = decode(AttachedStart, study.attachment, START_BYTES_MAX)
     option = "--public" if start.weights else "--schema"
     features = decode_features(start.features)
@@ -67,6 +69,7 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
     notes = [*_check_declared(features, option, study), *_check_positive(features)]
     notes += doubt_features(features)
     for file in study.tables:
+        _check_values(features, file, bool(start.weights))
         merged = note_merged_cells(features, file.read_written())
         notes += (f"{file.site}: {note}" for note in merged)
     for note in [*notes, *_compare_files(reader, study.tables, study.accepted)]:
@@ -76,6 +79,19 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
             _check_public(
                 as_table(public), table.site, table.read(), needs(study.settings).complete
             )
+
+
+def _check_values(features: d.FeaturesDocument, file: OwnTable, has_public: bool) -> None:
+    """Refuse values that the model would merge, and zones unlike those of the public rows."""
+    written = TableColumns(file.read_written())
+    for use in (features.label, *features.features):
+        (cells,), is_label = written.require([use.name]), use is features.label
+        is_listed = isinstance(use, d.ClassLabel | d.CategoryFeature) and not use.is_literal
+        if is_listed and has_twins(cells, is_label):
+            raise refuse_twins(use.name, is_label)
+        if isinstance(use, d.DateFeature) and has_public:
+            for why in doubt_type(features, use, cells):
+                raise Invalid("study_column_unfit", f"{file.site}: {why}")
 
 
 def _check_public(public: pa.Table, site: str, own: pa.Table, used: Sequence[str]) -> None:

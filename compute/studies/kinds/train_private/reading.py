@@ -9,8 +9,21 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float64s
 from compute.exact.tabular import UInt8s
-from compute.features.api import ScaledColumn, code_table, scale_numbers, without_unfit
-from compute.features.cells import class_key, map_cells, read_numbers, read_texts, value_key
+from compute.features.api import (
+    ScaledColumn,
+    code_table,
+    number_levels,
+    scale_numbers,
+    without_unfit,
+)
+from compute.features.cells import (
+    as_text,
+    class_key,
+    map_cells,
+    read_numbers,
+    read_texts,
+    value_key,
+)
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel
 from compute.studies.kinds.train_private.settings import PrivateSettings
 from compute.studies.rows import SiteRows
@@ -59,6 +72,9 @@ class PrivateReader:
             numbers = read_numbers(cells, missing)
             scaled = scale_numbers(numbers, label, LABEL_MAX).astype(np.float64)
             return np.where(np.isnan(numbers) | (scaled < 0) & self.settings.counts, np.nan, scaled)
+        if isinstance(label, ClassLabel) and label.is_literal:
+            levels = number_levels(label, as_text(cells), missing)
+            return np.where(levels < 0, np.nan, levels)
         classes = label.classes if isinstance(label, ClassLabel) else ()
         places = {class_key(name): place for place, name in enumerate(classes)}
         found = map_cells(cells, lambda text: places.get(class_key(text), -1))

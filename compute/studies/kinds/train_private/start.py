@@ -162,7 +162,7 @@ def _declare(
         raise _wrong("--schema needs a column beside the label, and a list for each --categorical")
     label: d.FeatureLabel
     if isinstance(first, d.CategoryFeature) and choices.goal is not LearningGoal.REGRESSION:
-        label = d.ClassLabel(first.name, ordered(first.categories))
+        label = d.ClassLabel(first.name, ordered(first.categories), first.is_literal)
     elif isinstance(first, d.NumberFeature) and choices.goal is not LearningGoal.CLASSIFICATION:
         top = schema[first.name]["max"]
         label = d.NumberLabel(
@@ -177,7 +177,9 @@ def _declare(
 def _declare_column(name: str, entry: Any) -> d.Feature:
     match entry:
         case [_, *_] if all(isinstance(value, str | int | float) for value in entry):
-            return d.CategoryFeature(name, tuple(map(str, entry)), True)
+            values = tuple(map(str, entry))
+            is_literal = len({*map(value_key, values)}) < len({*values})  # as 1.1 and 1.10
+            return d.CategoryFeature(name, values, True, is_literal or None)
         case {"min": int() | float() as low, "max": int() | float() as high}:
             if len(entry) == 2 and -1e20 < low < high - 1e-20 < 1e20:
                 return d.NumberFeature(name, *_window(low, high), True)
