@@ -85,17 +85,18 @@ class Dither:
 
 def find_widths(grid: Grid, old: Float64s, new: Float64s) -> Float64s:
     """How wide each value's dither is. A value that the site has left alone gets none."""
-    steps = grid.find_steps(new)
-    changes = np.abs(new - old)
-    changes += changes
-    steps *= changes > steps
+    steps, changes = grid.find_steps(new), new - old
+    np.abs(changes, out=changes)
+    changes *= 2
+    steps[changes <= steps] = 0
     steps *= _WIDTH
     return steps
 
 
 def draw_offsets(widths: Float64s, chance: RandomBytes) -> Float64s:
     """Uniform about zero, and finer than any lane."""
-    offsets = np.frombuffer(chance(4 * len(widths)), "<i4") * 2.0**-32
+    offsets = np.frombuffer(chance(4 * len(widths)), "<i4").astype(np.float64)
+    offsets *= 2.0**-32
     offsets *= widths
     return offsets
 
