@@ -10,7 +10,7 @@ import trio
 from compute.studies.protocol import agreed_rules
 from compute.studies.registry import find_algorithm, is_superseded, read_asked
 from compute.studies.rounds.progress import RoundProgress, open_progress
-from compute.studies.rounds.terms import ROUND_STEPS, agreed_quorum, explain_waiting
+from compute.studies.rounds.terms import ROUND_STEPS, agreed_quorum, explain_missed, explain_waiting
 from compute.studies.rules import DisclosureRules
 from compute.studies.sealing import SHARED_REASON, open_reason, result_secret
 from p2p_aios.crypto.keys import KeyPair
@@ -37,7 +37,7 @@ _OPENING: Final = (StepRole.OPENS_ROUND, StepRole.ROLL_CALL)
 _CAUSES: Final = {
     StopCause.DECLINED: "its owner does not allow it",
     StopCause.REFUSED: "the data, a disclosure rule or a limit allows no result",
-    StopCause.FAILED: "its training has failed, or it has lost its state or its rows",
+    StopCause.FAILED: "its training cannot go on, or it has lost its state or its rows",
 }
 
 
@@ -107,11 +107,16 @@ class _RoundWatch:
         is_new = self._news is None or number > self._news.figures["round"]
         if self._news is None or (is_new and now_s >= self._told_s + ROUND_LINE_S):
             self._news, self._told_s = self._word(view, progress, number, called), now_s
-        if not is_late:
+        is_repeated = record.role is StepRole.OPENS_ROUND and bool(record.absent)
+        if not is_late and not is_repeated:
             return self._news
         names = [site.name for site in self._spec.sites if site.address in view.awaited]
-        text = f"round {number} of {progress.rounds}: waiting for {listed(names)}; {_AT_WORK}"
-        text += ", or tries again after an error"
+        text = f"round {number} of {progress.rounds}: waiting for {listed(names)}; "
+        if is_repeated:
+            text += explain_missed([self._spec.sites[place].name for place in record.absent])
+            text += ". `aios study cancel` ends the study, and leaves you its last round"
+        else:
+            text += f"{_AT_WORK}, or tries again after an error"
         figures = {**self._news.figures, "round": number, "awaited": names}
         return ProgressEvent("waiting", text, figures)
 

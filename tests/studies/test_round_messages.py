@@ -35,7 +35,7 @@ SPEC = SubmitStudy(
 )
 EVERYONE, OTHERS = (0, 1, 2, 3), (0, 1, 2)
 BEFORE = JudgedTurn(0, EVERYONE, Verdict())
-"""The very first roll call would wait for all sites."""
+"""The very first round would wait for all sites."""
 
 
 def change_of(site):
@@ -71,7 +71,7 @@ def masks_of(place, context, roster):
 
 
 class Sites:
-    def __init__(self, root, quorum):
+    def __init__(self, root, quorum, turns=(BEFORE,), missed=()):
         self.folders = [RoundFolder(root / str(place)) for place in EVERYONE]
         self.keys, self.members, self.chunks = [], [], {}
         for place, folder in enumerate(self.folders):
@@ -80,7 +80,7 @@ class Sites:
             public = ZERO_HASH, ZERO_HASH, SPEC, quorum, b"origin", place
             self.keys.append(RoundKeys(*public, SIGNERS[place], sha256(b"study"), *own))
             start = Checkpoint(2, ZERO_HASH, begin_rounds(Training(), folder))
-            start = replace(start, state=replace(start.state, turns=(BEFORE,)))
+            start = replace(start, state=replace(start.state, turns=turns), missed=missed)
             self.members.append(RoundMember(self.keys[place], Training(), folder, start))
 
     def answer(self, places):
@@ -190,6 +190,16 @@ def test_a_roster_below_the_quorum_is_refused_in_each_step(tmp_path, quorum, ros
             sites.step()
         with pytest.raises(Invalid, match="roster_refused"):
             sites.close(sites.answer(EVERYONE), roster)
+
+
+@pytest.mark.parametrize("start", [{"turns": ()}, {"missed": (3,)}], ids=["first", "repeated"])
+def test_the_first_round_and_a_repeated_one_need_all_sites_in_each_step(tmp_path, start):
+    for steps in range(4):
+        sites = Sites(tmp_path / str(steps), 3, **start)
+        for _ in range(steps):
+            sites.step()
+        with pytest.raises(Invalid, match="roster_refused"):
+            sites.close(sites.answer(EVERYONE), OTHERS)
 
 
 def test_sums_that_would_show_an_absent_site_leave_only_with_all(tmp_path):

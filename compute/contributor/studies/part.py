@@ -30,7 +30,7 @@ from compute.contributor.studies.order import (
     check_requests,
     check_sites,
 )
-from compute.contributor.studies.rounds import RoundAnswer, SiteRounds
+from compute.contributor.studies.rounds import CHECKPOINT, RoundAnswer, SiteRounds
 from compute.contributor.studies.table import TableInput
 from compute.privacy.budget import PrivacyCharge
 from compute.privacy.study_noise import StudyPrivacy
@@ -38,7 +38,7 @@ from compute.studies.cohort import read_cohort
 from compute.studies.course import StudyCourse
 from compute.studies.protocol import StudyMember, join_study, privacy_of, steps_asked
 from compute.studies.registry import find_algorithm, find_kind, read_asked
-from compute.studies.rounds.last_round import FAULTS
+from compute.studies.rounds.last_round import WITHDRAWALS
 from compute.studies.rounds.parcels import Parcel
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules, strictest
@@ -484,7 +484,8 @@ class SitePart:
 
     def _end(self, cause: StopCause, fault: Invalid) -> NoReturn:
         """It needs no disk: after a restart, the site finds the same cause again."""
-        if self.rounds is not None and cause is StopCause.REFUSED and fault.code in FAULTS:
+        has_rounds = self.rounds is not None or self._journal.has(CHECKPOINT)
+        if has_rounds and cause is StopCause.REFUSED and fault.code not in WITHDRAWALS:
             cause = StopCause.FAILED
         log.warning("study %s: %s, because of %s", self._id.hex(), cause.name.lower(), fault)
         reason = seal_reason(fault, self.spec.result_key, secrets.token_bytes(32))

@@ -24,7 +24,7 @@ from compute.studies.rounds.course import begin_rounds
 from compute.studies.rounds.member import Checkpoint, RoundKeys, RoundMember
 from compute.studies.rounds.parcels import Parcel, hash_file, pack_file
 from compute.studies.rounds.state import MEAN_CHANGE, RoundFolder
-from compute.studies.rounds.terms import count_node_bytes
+from compute.studies.rounds.terms import count_node_bytes, explain_missed
 from compute.studies.rounds.training import JointTraining
 from compute.studies.rows import SiteRows
 from compute.studies.sealing import decipher, encipher
@@ -39,6 +39,7 @@ from p2p_aios.types.studies import AnswerStep
 from p2p_aios.units import Cid, Hash
 
 FOLDER: Final = "rounds"
+CHECKPOINT: Final = f"{FOLDER}/checkpoint"
 ATTEMPTS_MIN: Final = 3
 RETRYING_S_MAX: Final = 3600.0
 """A site tries a failed app again for as long as the study has run, but at most so long."""
@@ -185,7 +186,11 @@ class SiteRounds:
     def finish(self) -> None:
         """Once the member is complete."""
         self._keep(self.member.finish())
-        if not (state := self.checkpoint.state).is_over:
+        state, sites = self.checkpoint.state, self.keys.spec.sites
+        if missed := [sites[place].name for place in self.checkpoint.missed]:
+            why = explain_missed(missed)
+            log.warning("study %s: round %d waits: %s", self._name, state.rounds + 1, why)
+        elif not state.is_over:
             log.info("study %s: round %d of %d", self._name, state.rounds, self.training.rounds)
 
     def list_answered(self, kept_from: int) -> list[int]:
@@ -278,7 +283,7 @@ class SiteRounds:
             raise Invalid("roster_refused", why, Trait.MALFORMED)
 
     def _keep(self, checkpoint: Checkpoint) -> None:
-        self._journal.write(f"{FOLDER}/checkpoint", KeptCheckpoint(checkpoint.encoded))
+        self._journal.write(CHECKPOINT, KeptCheckpoint(checkpoint.encoded))
         self._enter(checkpoint)
 
     def _enter(self, checkpoint: Checkpoint) -> None:
@@ -298,7 +303,7 @@ class SiteRounds:
 
 
 def read_checkpoint(journal: StudyJournal) -> Checkpoint | None:
-    kept = journal.read(f"{FOLDER}/checkpoint", KeptCheckpoint)
+    kept = journal.read(CHECKPOINT, KeptCheckpoint)
     return None if kept is None else Checkpoint.decode(kept.encoded)
 
 

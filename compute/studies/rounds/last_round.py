@@ -18,14 +18,9 @@ from p2p_aios.types.studies import StopCause, StudyId, StudyStatus, SubmitStudy
 from p2p_aios.units import Address, Hash, PublicKey, Signature
 
 LAST_ROUND_FILE: Final = "last-round.json"
-FAULTS: Final = frozenset(
-    (
-        *("flower_app_failed", "flower_reply_unfit", "module_broken", "training_diverged"),
-        *("update_diverged", "study_failed", "study_overflow", "study_too_large"),
-        "study_state_lost",
-    )
-)
-"""No rule and no owner is behind these, so a site stops with the cause FAILED."""
+WITHDRAWALS: Final = frozenset(("module_not_allowed", "base_not_allowed"))
+"""The refusals of a turn that an owner is behind. For any other, a site stops with the cause FAILED
+once the rounds have begun: those that have finished have passed all rules."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +81,7 @@ class LastRound:
 
 
 def gives_last_round(record: StudyRecord) -> bool:
-    """Whether the study has ended in its rounds, and not by a rule, an owner or a removal."""
+    """Whether the study has ended in its rounds, and not by an owner or a removal."""
     if record.rounds is None or not record.kept_from:
         return False
     if record.status is StudyStatus.STOPPED:

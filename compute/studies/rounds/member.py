@@ -16,6 +16,10 @@ own instead, and reveals its seed only after the whole roster has uploaded. From
 for that roster. So it helps to open one sum of arrays in a round, whatever the validators say. A
 repeated survey does show the scales and the further sums of the site that has dropped out.
 
+If the survey shows that the roster is too small for a disclosure rule, no arrays leave. The round
+begins again from a new checkpoint, and this time waits for all sites in each step, as the first
+round does.
+
 Masks and commitments follow from the checkpoint, and from all messages and rosters since.
 """
 
@@ -79,17 +83,20 @@ class Checkpoint:
     step: int
     transcript: Hash
     state: RoundState
+    missed: Roster = ()
+    """The sites whose absence has taken an attempt at this round below a disclosure rule."""
 
     @cached_property
     def encoded(self) -> bytes:
-        parts = [self.step, self.transcript.hex(), self.state.to_json()]
+        parts = [self.step, self.transcript.hex(), self.state.to_json(), *self.missed]
         return json.dumps(parts, allow_nan=False, separators=(",", ":")).encode()
 
     @staticmethod
     def decode(data: bytes) -> "Checkpoint":
         """Raises TypeError, ValueError."""
-        step, transcript, state = json.loads(data)
-        return Checkpoint(step, Hash(bytes.fromhex(transcript)), RoundState.from_json(state))
+        step, transcript, state, *missed = json.loads(data)
+        digest = Hash(bytes.fromhex(transcript))
+        return Checkpoint(step, digest, RoundState.from_json(state), tuple(missed))
 
 
 class Phase(Enum):
@@ -113,6 +120,7 @@ class RoundMember:
         self._digest = sha256(start.encoded)
         self.roster: Roster = tuple(range(len(keys.spec.sites)))
         self.phase = Phase.CALL if keys.quorum else Phase.SURVEY
+        self._missed: Roster = ()
         self._upload = b""
         """The context of the upload."""
         self._vector = b""
@@ -133,16 +141,9 @@ class RoundMember:
     @property
     def role(self) -> StepRole:
         if self.step == self._start.step:
-            # Without the first weights a site could not catch up, and nodes drop them after this.
-            is_first = not self._start.state.turns
-            needs_all = is_first or (self._training.ends_with_all and not self.round.trains)
-            return (
-                StepRole.ROLL_CALL if self._keys.quorum and not needs_all else StepRole.OPENS_ROUND
-            )
-        may_lapse = self.round.trains or not self._training.ends_with_all
-        if self._keys.quorum and may_lapse and self.phase is not Phase.SEEDS:
-            return StepRole.MAY_LAPSE
-        return StepRole.PLAIN
+            return StepRole.OPENS_ROUND if self._needs_all else StepRole.ROLL_CALL
+        may_lapse = not self._needs_all and self.phase is not Phase.SEEDS
+        return StepRole.MAY_LAPSE if may_lapse else StepRole.PLAIN
 
     @property
     def message_bytes(self) -> int:
@@ -191,10 +192,7 @@ class RoundMember:
         if has_lapsed or self.phase is Phase.CALL:
             self.phase = Phase.SURVEY
         elif self.phase is Phase.SURVEY:
-            total = _add([*plain.values()])
-            self.round.judge(total, roster)
-            self._digest = sha256(self._digest + total)
-            self.phase = Phase.UPLOAD if self.round.averaging else Phase.COMPLETE
+            self._absorb_survey(_add([*plain.values()]), roster)
         elif self.phase is Phase.UPLOAD:
             self._absorb_uploads(context, plain)
         else:
@@ -233,6 +231,8 @@ class RoundMember:
 
     def finish(self) -> Checkpoint:
         """Once it is complete. The files that the checkpoint names are then on disk."""
+        if self._missed:
+            return Checkpoint(self.step, self._transcript, self._start.state, self._missed)
         return Checkpoint(self.step, self._transcript, self.round.finish(self._vector, self._lanes))
 
     def is_vouched_for(self, place: int, message: bytes) -> bool:
@@ -276,6 +276,18 @@ class RoundMember:
             cids.append(cid_of(bytes(chunk)))
         return mask_vector(pack_vector(self._averaging.layout, vector), masks) + b"".join(cids)
 
+    def _absorb_survey(self, total: bytes, roster: Roster) -> None:
+        absent = tuple(place for place in range(len(self._keys.spec.sites)) if place not in roster)
+        try:
+            self.round.judge(total, roster)
+        except Invalid as fault:
+            if fault.code != "cohort_too_small" or not absent:
+                raise
+            self._missed, self.phase = absent, Phase.COMPLETE
+            return
+        self._digest = sha256(self._digest + total)
+        self.phase = Phase.UPLOAD if self.round.averaging else Phase.COMPLETE
+
     def _absorb_uploads(self, context: bytes, plain: Mapping[int, bytes]) -> None:
         size = layout_bytes(self._averaging.layout)
         self._upload, self._vector = context, _add([data[:size] for data in plain.values()])
@@ -303,6 +315,13 @@ class RoundMember:
 
     def _derive(self, context: bytes, purpose: bytes) -> bytes:
         return derive_key(self._keys.key, context, b"round " + purpose)
+
+    @property
+    def _needs_all(self) -> bool:
+        # Without the first weights a site could not catch up, and nodes drop them in that round.
+        if not self._keys.quorum or not self._start.state.turns or self._start.missed:
+            return True
+        return self._training.ends_with_all and not self.round.trains
 
     @property
     def _context(self) -> bytes:

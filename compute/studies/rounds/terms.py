@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from compute.studies.rules import DisclosureRules, strictest
+from p2p_aios.tables.names import listed
 from p2p_aios.types.rounds import ITEM_BYTES_MAX
 from p2p_aios.types.studies import RoundTerms, SubmitStudy
 
@@ -58,6 +59,14 @@ def explain_waiting(spec: SubmitStudy, rules: Sequence[DisclosureRules]) -> str:
     if spec.rounds.quorum == 2:
         needed += " and --allow-two-sites"
     return f"Every round waits for all sites, because not all owners have given {needed}."
+
+
+def explain_missed(names: Sequence[str]) -> str:
+    """Say why a round begins again after the absence of these sites."""
+    return (
+        f"without {listed(names)}, it has too few rows or sites for the disclosure rules, so it "
+        "needs all sites"
+    )
 
 
 def disclose_rounds(spec: SubmitStudy, rules: DisclosureRules) -> str:

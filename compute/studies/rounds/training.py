@@ -137,7 +137,10 @@ class JointTraining(Protocol):
     def judge(
         self, earlier: Sequence[JudgedTurn], number: int, roster: Roster, sums: list[int]
     ) -> Verdict:
-        """Raises Invalid, such as `cohort_too_small` if this roster breaks a disclosure rule."""
+        """Raises Invalid, such as `cohort_too_small` if this roster breaks a disclosure rule.
+
+        If it lacks a site, the sites then repeat the turn with all.
+        """
 
 
 @dataclass(frozen=True, slots=True)

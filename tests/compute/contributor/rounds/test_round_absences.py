@@ -4,18 +4,20 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
+import trio
 
 from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.studies import attending_rounds
 from compute.contributor.studies.attending_rounds import AttendedRounds
 from compute.contributor.studies.journal import StudyJournal, list_journals
 from compute.sdk.studies import cancel_study
+from compute.sdk.study_progress import follow_study
 from compute.studies.rounds.member import Phase
 from compute.studies.rounds.transfer import RoundSlot
 from compute.verify.study import verify_study
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.studies.records import STUDIES
-from p2p_aios.types.studies import SignResult, StopCause
+from p2p_aios.types.studies import SignResult, StepRole
 from tests.compute.contributor.rounds.walkers import EVERYONE, PATIENCE, RULES, SITES
 from tests.rpc.world import ALICE
 
@@ -149,13 +151,63 @@ async def test_without_the_consent_of_all_the_study_waits_and_says_so(sites):
     assert "not all owners have given --allow-absences 1" in saved.result.warnings[0]
 
 
-async def test_each_roster_must_obey_the_disclosure_rules(sites):
+async def until_round_waits(sites, id):
+    """All running sites have begun a round again, for which the others are not enough."""
+
+    def is_waiting(study):
+        is_repeated = study.role is StepRole.OPENS_ROUND and study.absent
+        return is_repeated and all(study.messages[site] for site in sites.running)
+
+    await sites.until(id, is_waiting)
+    assert sites.read(STUDIES, id).closes is None
+
+
+async def test_a_round_that_an_absence_takes_below_a_rule_waits_for_the_site(sites, caplog):
     await sites.start(0, replace(RULES, cohort_min=100))
-    id = await sites.submit_with_quorum(rounds=20)
-    await sites.until_round_ends(id)
+    await sites.until_round_ends(id := await sites.submit_with_quorum(rounds=4))
     await sites.stop(3)
-    assert await sites.stop_of(id) == (StopCause.REFUSED, "cohort_too_small")
-    assert "last_round" not in (await sites.collect(id)).details
+    await until_round_waits(sites, id)
+    assert "waits: without 'site-3', it has too few rows or sites" in caplog.text
+    await sites.start(1)  # It finds on its disk that the round needs all.
+    await sites.start(3)
+    assert sites.rosters(await sites.collect(id), 4) == [EVERYONE] * 4
+    sites.check_weights([EVERYONE] * 4)
+    assert len(taken := [turn for turn in sites.turns if turn[0] != 3]) == len(set(taken))
+    assert verify_study(sites.out).sites == tuple(SITES)
+
+
+async def test_a_waiting_round_gives_the_state_to_a_site_that_has_missed_earlier_ones(
+    sites, monkeypatch
+):
+    judge = sites.walk.Walk.judge
+
+    def demand_all_in_round_4(walk, earlier, number, roster, sums):
+        return judge(walk, earlier, number, roster, sums if number != 4 or 3 in roster else [0])
+
+    monkeypatch.setattr(sites.walk.Walk, "judge", demand_all_in_round_4)
+    await sites.until_round_ends(id := await sites.submit_with_quorum(rounds=5))
+    await sites.stop(3)
+    await until_round_waits(sites, id)
+    await sites.start(3)
+    rosters = sites.rosters(await sites.collect(id), 5)
+    assert rosters[2:] == [OTHERS, EVERYONE, EVERYONE]
+    sites.check_weights(rosters)
+
+
+async def test_the_submitter_is_told_who_is_missed_and_a_cancel_gives_the_last_round(sites):
+    await sites.start(0, replace(RULES, cohort_min=100))
+    await sites.until_round_ends(id := await sites.submit_with_quorum(rounds=20))
+    await sites.stop(3)
+    await until_round_waits(sites, id)
+    words = "waiting for 'site-3'; without 'site-3', it has too few rows or sites"
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(follow_study, sites.client, id, ALICE, sites.told.append)
+        await sites.rig.until(lambda: any(words in news.text for news in sites.told))
+        nursery.cancel_scope.cancel()
+    await sites.beside_blocks(partial(cancel_study, sites.client, ALICE, id))
+    finished = (await sites.collect(id)).details["last_round"]
+    assert finished == max(number for _, number in sites.turns) - 1
+    sites.check_weights([EVERYONE] * finished)
 
 
 async def test_the_owner_is_told_what_a_quorum_costs(sites):

@@ -123,6 +123,35 @@ async def test_a_lasting_error_gives_the_last_round_to_submitter_and_sites(sites
     sites.check_weights([EVERYONE] * 2, own)
 
 
+@pytest.mark.parametrize("code", ["cohort_too_small", "flower_app_changed", "base_missing"])
+async def test_a_refusal_of_a_later_round_does_not_withhold_those_before(sites, code):
+    fail_in(sites.walk, (1, 3), times=1, code=code)
+    fault = await sites.collect(await sites.submit(rounds=5))
+    assert (fault.code, fault.details["last_round"]) == (code, 2)
+    sites.check_weights([EVERYONE] * 2)
+
+
+async def test_a_refusal_while_a_restarted_site_repeats_the_first_steps_withholds_nothing(
+    sites, monkeypatch
+):
+    def lack_torch(_parcel_bytes):
+        raise Invalid("torch_missing", "PyTorch is not installed here")
+
+    id = await sites.submit(rounds=50)
+    await sites.until_turn(3)
+    monkeypatch.setattr(sites.walk, "spell_parcel", lack_torch)
+    await sites.start(0)
+    fault = await sites.collect(id)
+    assert fault.code == "torch_missing"
+    sites.check_weights([EVERYONE] * fault.details["last_round"])
+
+
+async def test_a_module_that_its_owner_allows_no_longer_leaves_no_round(sites):
+    fail_in(sites.walk, (1, 3), times=1, code="module_not_allowed")
+    fault = await sites.collect(await sites.submit(rounds=5))
+    assert (fault.code, "last_round" in fault.details) == ("module_not_allowed", False)
+
+
 @pytest.mark.parametrize("ending", [StudyStatus.EXPIRED, StudyStatus.CANCELLED])
 async def test_a_deadline_or_a_cancel_gives_the_last_round_without_a_site_that_is_off(
     sites, ending
