@@ -114,9 +114,9 @@ class InstalledApp:
         order["run_config"] = project.run_config(order["run_config"])
         project.copy_to(folder / "code")
         (folder / "order").write_text(json.dumps(order))
-        if (status := self._run(folder, output, check)) is not None:
+        status = self._run(folder, output, check)
+        if not (fields := _read_reply(folder)):
             raise _explain_exit(status, output)
-        fields = (folder / "reply").read_bytes()
         said = json.loads(fields.replace(os.fsencode(folder / "code"), b"."))
         if "error" in said:
             raise _failed(f"in {said['doing']}, with {said['error'][:64]}", said["details"])
@@ -124,8 +124,8 @@ class InstalledApp:
             raise Invalid(said["refusal"], said["why"])
         return fields
 
-    def _run(self, folder: Path, output: Path, check: Callable[[], None]) -> int | None:
-        """The exit status, if there is no reply."""
+    def _run(self, folder: Path, output: Path, check: Callable[[], None]) -> int:
+        """Returns the exit status."""
         script = self.python, "-I", "-u", host.__file__, folder
         bound_log(output)
         # Only the watch holds this pipe open, so its end is noticed without polling.
@@ -146,11 +146,11 @@ class InstalledApp:
                 )
             with watch:
                 check()
-                while not waiting.select(CHECK_S) and not (folder / "reply").exists():
+                while not waiting.select(CHECK_S) and not _read_reply(folder):
                     check()
                     bound_log(output)
                 waiting.select(EXIT_S_MAX)
-        return None if (folder / "reply").exists() else watch.returncode
+        return watch.returncode
 
     def _environment(self) -> dict[str, str]:
         kept = {
@@ -161,6 +161,15 @@ class InstalledApp:
         threads = dict.fromkeys(ONE_THREAD, str(self.threads or len(os.sched_getaffinity(0))))
         path = os.pathsep.join([str(self.python.parent), kept.get("PATH", os.defpath)])
         return kept | threads | QUIET | {"PATH": path}
+
+
+def _read_reply(folder: Path) -> bytes:
+    """Empty unless it is complete."""
+    try:
+        reply = (folder / "reply").read_bytes()
+    except FileNotFoundError:
+        return b""
+    return reply if reply.endswith(b"\n") else b""
 
 
 def _open_private(path: str, flags: int) -> int:

@@ -2,7 +2,8 @@
 
     python -I host.py FOLDER
 
-FOLDER has `order`, a JSON object, and the app's files in `code`. The answer is the file `reply`.
+FOLDER has `order`, a JSON object, and the app's files in `code`. The answer is the file `reply`,
+which is complete once it ends with a line break.
 """
 
 import json
@@ -24,15 +25,15 @@ def main(folder: Path) -> None:
     order = json.loads((folder / "order").read_bytes())
     answer, action = _load_hosted("answers:HostAnswer", ACTIONS[order["action"]])
     sys.path[:0] = [str(folder / "code"), str(folder / "code" / "src")]
-    try:
-        reply = action(folder, order)
-    except answer as given:
-        (reply,) = given.args
-    except (Exception, SystemExit) as fault:  # noqa: BLE001  # boundary: the app's own code
-        reply = {"error": type(fault).__name__, "doing": order.get("doing", "loading")}
-        reply["details"] = traceback.format_exc()
-    (folder / "draft").write_text(json.dumps(reply))
-    (folder / "draft").rename(folder / "reply")
+    with (folder / "reply").open("w") as file:  # After a rehearsal, no file can be made.
+        try:
+            reply = action(folder, order)
+        except answer as given:
+            (reply,) = given.args
+        except (Exception, SystemExit) as fault:  # noqa: BLE001  # boundary: the app's own code
+            reply = {"error": type(fault).__name__, "doing": order.get("doing", "loading")}
+            reply["details"] = traceback.format_exc()
+        file.write(json.dumps(reply) + "\n")
 
 
 def _load_hosted(*references: str) -> list[Any]:

@@ -18,8 +18,8 @@ def test_an_app_runs_from_its_own_environment_and_its_result_can_be_verified(tmp
     sites = "--node-config=rows=3", "--node-config=rows=1"
     options = "--rounds=1", "--run-config=step.size=4"
     status, _, notes = aios.run("study", "flower", app, *sites, "-o", out, f"--save-key={key}")
-    assert (status, out.exists(), key.exists()) == (1, False, False)
-    assert "leave out --save-key" in " ".join(notes.split())
+    assert (status, out.exists(), key.exists()) == (2, False, False)
+    assert "No such option: --save-key" in " ".join(notes.split())
     result = aios("study", "flower", app, *sites, *options, "-o", out)
     metrics = {row["metric"]: row["value"] for row in result["tables"]["metrics"]}
     assert metrics == {"calls": 1, "round": 1, "pair[0]": 0.25, "pair[1]": 2, "seen": 1005}

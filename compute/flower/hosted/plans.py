@@ -32,7 +32,7 @@ def plan_rounds(folder: Path, order: dict[str, Any]) -> NoReturn:
         records.save_arrays(Path(order["weights"]), arrays)
         optimizer = subclasses.read_optimizer(strategy, base)
         if overrides.keys() - subclasses.NEVER_REHEARSED:
-            configs = rehearse(started, base, arrays, order["sites"], folder / "rehearsal")
+            configs = rehearse(started, base, arrays, order["sites"], folder, order["seccomp"])
         else:
             configs = _list_configs(started)
         train, evaluate = map(make_schedule, configs)

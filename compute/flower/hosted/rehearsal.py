@@ -3,16 +3,15 @@
 A stand-in takes the place of Flower's aggregation. The strategy must hand it the replies as they
 came, return its mean as it is, and send that to all sites with one config. All rounds are tried
 twice, with different weights and metrics, and must give the same configs. That is a test, and no
-proof: a condition that neither run meets stays unseen.
+proof: a condition that neither run meets stays unseen. What the strategy saves is discarded.
 """
 
 import ast
 import copy
 import logging
 import os
-import shutil
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -23,6 +22,7 @@ import numpy as np
 from compute.flower.hosted import own_loop, records, subclasses
 from compute.flower.hosted.answers import refuse
 from compute.flower.hosted.configs import RoundConfigs
+from compute.flower.hosted.discarding import discard_writes, empty_sink
 from compute.flower.hosted.made_up import LegacyTalk, MadeReply, MessageTalk, fingerprint
 from compute.flower.hosted.server import StartedStrategy, is_own
 
@@ -57,9 +57,17 @@ class MadeRounds:
 
 
 def rehearse(
-    started: StartedStrategy, base: type, arrays: records.NamedArrays, sites: int, scratch: Path
+    started: StartedStrategy,
+    base: type,
+    arrays: records.NamedArrays,
+    sites: int,
+    folder: Path,
+    seccomp: Sequence[Any] | None,
 ) -> tuple[RoundConfigs, RoundConfigs]:
-    """List the configs for training and for evaluation. scratch: a new folder."""
+    """List the configs for training and for evaluation. Afterwards, this process writes no file.
+
+    folder, seccomp: as for `discard_writes`.
+    """
     start, near, far = (_move(arrays, distance) for distance in (0, 0.01, 100))
     names = _guess_metrics(started.strategy)
     courses = (
@@ -67,11 +75,12 @@ def rehearse(
         MadeRounds((start, far, near), far, names, started.rounds),
     )
     logging.disable()
-    with _working_in(scratch):
-        first, second = (Rehearsal(started, base, sites, it).run(scratch) for it in courses)
+    name = type(started.strategy).__name__
+    _work_in(folder / "rehearsal")
+    discard_writes(name, folder, seccomp)
+    first, second = (Rehearsal(started, base, sites, it).run() for it in courses)
     for hook, configs in first.items():
         if repr(configs) != repr(second[hook]):
-            name = type(started.strategy).__name__
             refuse(f"{name}.{hook}, whose configs depend on results, the time or chance,")
     train, evaluate = first.values()
     return train, evaluate
@@ -86,7 +95,7 @@ class Rehearsal:
         self._talk = (LegacyTalk if started.is_legacy else MessageTalk)(strategy, started, sites)
         self._hook = self._hooks[0]
 
-    def run(self, scratch: Path) -> dict[str, list[Mapping[str, Any] | None]]:
+    def run(self) -> dict[str, list[Mapping[str, Any] | None]]:
         """The configs of each round, by the method that makes them."""
         configs: dict[str, list[Mapping[str, Any] | None]] = {it: [] for it in self._hooks[::2]}
         try:
@@ -97,9 +106,10 @@ class Rehearsal:
                         self._aggregate(hooks[1], phase, number)
                     if subclasses.read_optimizer(self._strategy, self._base) != self._optimizer:
                         self._refuse(f"changes the options of {self._base.__name__}")
-                for path in [path for path in scratch.rglob("*") if path.is_file()]:
-                    if path.stat().st_size > 1 << 20:  # Checkpoints would fill the disk.
-                        path.unlink()
+                empty_sink()
+        except FileNotFoundError as fault:
+            why = "a study discards what the class saves, so it must not read that again"
+            self._refuse(f"misses a file on made-up replies ({fault!s:.200})", why)
         except (Exception, SystemExit) as fault:  # noqa: BLE001  # boundary: the app's own code
             self._refuse(f"fails on made-up replies with {fault!r:.200}")
         return configs
@@ -138,8 +148,8 @@ class Rehearsal:
         if phase == "train" and (seen != [given] or returned != fingerprint(mean)):
             self._refuse("changes the aggregation of the weights")
 
-    def _refuse(self, why: str) -> NoReturn:
-        refuse(f"{type(self._strategy).__name__}.{self._hook}, which {why},")
+    def _refuse(self, why: str, instead: str = "") -> NoReturn:
+        refuse(f"{type(self._strategy).__name__}.{self._hook}, which {why},", instead)
 
 
 def _move(arrays: records.NamedArrays, distance: float) -> Any:
@@ -178,17 +188,11 @@ def _copy_strategy(strategy: Any, sites: int) -> Any:
     return twin
 
 
-@contextmanager
-def _working_in(scratch: Path) -> Iterator[None]:
-    """Keep what the strategy saves under relative paths away from the user's own checkpoints."""
+def _work_in(scratch: Path) -> None:
+    """Keep the empty folders that the strategy makes under relative paths out of the app's."""
     home = Path.cwd()
     for place, folders, files in islice(os.walk(home), FOLDERS_MAX):
         (scratch / Path(place).relative_to(home)).mkdir()
         is_library = "pyvenv.cfg" in files or Path(place) == scratch.parent
         folders[:] = [] if is_library else [name for name in folders if name[0] != "."]
     os.chdir(scratch)
-    try:
-        yield
-    finally:
-        os.chdir(home)
-        shutil.rmtree(scratch, ignore_errors=True)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class AppStudyOptions(StudyOptions):
-    """An app reads its own data, so the options about tables are none here."""
+    """An app reads its own data, and no key can repeat its rounds, so those options are absent."""
 
     tables: ClassVar[None] = None  # type: ignore[misc]
     table: ClassVar[str] = ""  # type: ignore[misc]
@@ -30,6 +30,7 @@ class AppStudyOptions(StudyOptions):
     accept: ClassVar[None] = None  # type: ignore[misc]
     rename: ClassVar[None] = None  # type: ignore[misc]
     recode: ClassVar[None] = None  # type: ignore[misc]
+    save_key: ClassVar[None] = None  # type: ignore[misc]
 
 
 @dataclass(frozen=True)
@@ -60,8 +61,8 @@ def run_app(kind: Kind, own: dict[str, Any], local: AppSites, study: AppStudyOpt
 
     if local.epsilon is not None:
         raise refuse_epsilon()
-    if study.site and (local.contributors or study.save_key or study.keep):
-        raise typer.BadParameter("--contributors, --save-key and --keep do not go with --site")
+    if study.site and (local.contributors or study.keep):
+        raise typer.BadParameter("--contributors and --keep do not go with --site")
     if not study.site and (study.budget or study.deadline or study.detach):
         raise typer.BadParameter("--budget, --deadline and --detach need --site")
     study.check_quorum()
@@ -83,11 +84,13 @@ def run_app(kind: Kind, own: dict[str, Any], local: AppSites, study: AppStudyOpt
     try:
         with ending_as_interrupt(), showing_whole_error():
             order = order_study(kind.name, purpose=study.purpose, app=apps[0], **asked)
+            for text in order.asked.explain_skipped():  # The result may take days.
+                warn(text)
             if not study.site:
                 # A trial must also run an app that reports one example, as Flower's quickstart.
                 rules = DisclosureRules(cell_min=1, cohort_min=1)
                 here = LocalSites(name_app_sites(apps), rules=rules, keep=study.keep)
-                saved = study_tables(here, order, out, study.save_key, tell)
+                saved = study_tables(here, order, out, None, tell)
                 if int(saved.result.facts["rows"] or 0) < (least := DisclosureRules().cohort_min):
                     warn(f"by default, real sites refuse an app with fewer than {least} examples")
                 print_saved(saved)
@@ -96,8 +99,6 @@ def run_app(kind: Kind, own: dict[str, Any], local: AppSites, study: AppStudyOpt
         if fault.details.get("whole", "").rpartition("\n")[2].startswith("ModuleNotFoundError"):
             warn(f"install the app's libraries: {apps[0].python} -m pip install -e {local.folder}")
         raise
-    for text in order.asked.explain_skipped():  # The result may take days.
-        warn(text)
     if collected := study.submit(order, out):
         _evaluate(kind, order, collected.folder)
     return None

@@ -11,6 +11,7 @@ import ctypes
 import os
 import struct
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -47,7 +48,7 @@ ALLOWED: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class _Machine:
+class FilteredMachine:
     column: int
     """In `ALLOWED`."""
     audit: int
@@ -57,20 +58,23 @@ class _Machine:
 
 
 _MACHINES: Final = {
-    "x86_64": _Machine(0, 0xC000003E, 317),
-    "aarch64": _Machine(1, 0xC00000B7, 277),
+    "x86_64": FilteredMachine(0, 0xC000003E, 317),
+    "aarch64": FilteredMachine(1, 0xC00000B7, 277),
 }
 _SET_NO_NEW_PRIVILEGES: Final = 38
 _SET_FILTER, _HAS_ACTION = 1, 2
 _ALL_THREADS: Final = 1
-_ALLOW: Final = 0x7FFF0000
+ALLOW: Final = 0x7FFF0000
 _REFUSE: Final = 0x00050001
 """The call fails with EPERM. So a library that can do without it goes on."""
 _KILL: Final = 0x80000000
-_LOAD, _IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
+LOAD, IF_EQUAL, RETURN = 0x20, 0x15, 0x06
 """Instructions of the filter (Linux, `filter.h`)."""
 _CALL_AT, _MACHINE_AT = 0, 4
 """Where the data of a filter has the number of the call, and the machine."""
+
+FilterStep = tuple[int, int, int, int]
+"""An instruction: its code, the steps to skip if its test holds, those if not, and its value."""
 
 
 class _Program(ctypes.Structure):
@@ -79,7 +83,7 @@ class _Program(ctypes.Structure):
 
 def is_available() -> bool:
     """Whether this machine can filter system calls."""
-    machine = _machine()
+    machine = find_machine()
     action = ctypes.c_uint32(_KILL)
     return machine is not None and not _call(machine.seccomp, _HAS_ACTION, 0, ctypes.byref(action))
 
@@ -89,7 +93,7 @@ def filter_calls() -> None:
 
     Raises Unavailable(`sandbox_missing`).
     """
-    machine = _machine()
+    machine = find_machine()
     if machine is not None:
         written = _write_filter(machine)
         buffer = ctypes.create_string_buffer(written)
@@ -104,23 +108,26 @@ def filter_calls() -> None:
     )
 
 
-def _write_filter(machine: _Machine) -> bytes:
-    """Each instruction: code, steps to skip if equal, steps to skip if not, value."""
+def _write_filter(machine: FilteredMachine) -> bytes:
     numbers = [call[machine.column] for call in ALLOWED.values()]
+    tests = [(IF_EQUAL, len(numbers) - at, 0, number) for at, number in enumerate(numbers)]
+    return pack_filter(machine, [*tests, (RETURN, 0, 0, _REFUSE), (RETURN, 0, 0, ALLOW)])
+
+
+def pack_filter(machine: FilteredMachine, rules: Sequence[FilterStep]) -> bytes:
+    """rules: begin with the number of the call loaded."""
     steps = [
-        (_LOAD, 0, 0, _MACHINE_AT),
+        (LOAD, 0, 0, _MACHINE_AT),
         # The same program can also call as another machine, where numbers mean something else.
-        (_IF_EQUAL, 1, 0, machine.audit),
-        (_RETURN, 0, 0, _KILL),
-        (_LOAD, 0, 0, _CALL_AT),
-        *((_IF_EQUAL, len(numbers) - at, 0, number) for at, number in enumerate(numbers)),
-        (_RETURN, 0, 0, _REFUSE),
-        (_RETURN, 0, 0, _ALLOW),
+        (IF_EQUAL, 1, 0, machine.audit),
+        (RETURN, 0, 0, _KILL),
+        (LOAD, 0, 0, _CALL_AT),
+        *rules,
     ]
     return b"".join(struct.pack("HBBI", *step) for step in steps)
 
 
-def _machine() -> _Machine | None:
+def find_machine() -> FilteredMachine | None:
     is_wide = sys.maxsize > 1 << 32
     return _MACHINES.get(os.uname().machine) if sys.platform == "linux" and is_wide else None
 

@@ -123,6 +123,16 @@ def test_a_study_goes_on_from_earlier_weights(tmp_path):
     assert settings.replaced == 2
 
 
+def test_start_weights_that_no_site_can_average_are_refused_at_the_submitter(tmp_path):
+    earlier = {"batches": np.array(3.5), "weight": np.array([[1, -1e300]])}
+    safetensors.numpy.save_file(earlier, tmp_path / "model.safetensors")
+    with pytest.raises(Invalid, match=r"flower_start_unfit: .*'weight' have values beyond"):
+        ALGORITHM.make(install(write_app(tmp_path / "app")), start_from=tmp_path)
+    own = write_app(tmp_path / "app", MESSAGES.replace("np.array(7)", "np.array(1e39)"))
+    with pytest.raises(Invalid, match=r"flower_start_unfit: .*'batches' have values beyond"):
+        ALGORITHM.make(install(own))
+
+
 @pytest.mark.parametrize(
     "evaluating",
     [

@@ -12,7 +12,7 @@ from compute.flower.array_files import ArrayFile
 from compute.flower.child import InstalledApp
 from compute.flower.hosted.plans import STRATEGIES
 from compute.studies.kinds.flower.options import FlowerOptions
-from compute.studies.kinds.flower.start_from import open_earlier, replace_start
+from compute.studies.kinds.flower.start_from import check_range, open_earlier, replace_start
 from compute.studies.rounds.optimizers import (
     JointAdagrad,
     JointAdam,
@@ -25,6 +25,7 @@ from compute.studies.rounds.training import ROUNDS_MAX, VALUES_MAX
 from compute.studies.rows import RowNeeds
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
+from p2p_aios.system.sandbox.discarding import write_discarding
 from p2p_aios.tables.names import quoted
 
 MESSAGES_BYTES_MAX: Final = 20_000
@@ -79,8 +80,8 @@ class FlowerSettingsV3:
             idle = "".join(f" Its own {method}() does not run." for method in self.unused)
             warnings.append(
                 f"A study runs Flower's {self.strategy}, with the configs that {name} gives "
-                f"beforehand, on made-up replies.{idle} What that class logs or saves is not of "
-                "this study."
+                f"beforehand, on made-up replies.{idle} No file that this class saves is written, "
+                "so there are no checkpoints. The final weights are in model.safetensors."
             )
         return warnings
 
@@ -95,7 +96,7 @@ def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
     if options.rounds and ROUNDS_KEY in options.app.read().defaults:
         changes[ROUNDS_KEY] = options.rounds
     order = {"action": "plan", "run": 1, "site": 0, "sites": options.sites, "run_config": changes}
-    order |= {"rounds": options.rounds, "rounds_max": ROUNDS_MAX}
+    order |= {"rounds": options.rounds, "rounds_max": ROUNDS_MAX, "seccomp": write_discarding()}
     plan = _ask(options.app, order | {"weights": str(start.path)})
     if not 1 <= plan["rounds"] <= ROUNDS_MAX:
         why = f"a study has 1 to {ROUNDS_MAX:,} rounds, not {plan['rounds']:,}; give --rounds"
@@ -106,6 +107,7 @@ def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
     _check_messages(plan["messages"], plan["rounds"])
     make_optimizer(plan["strategy"], plan["optimizer"])
     replaced = replace_start(start.path, earlier) if earlier else 0
+    check_range(start.path)
     start.seal()
     settings = FlowerSettingsV3(
         app=options.app.hash,

@@ -8,6 +8,7 @@ from typing import Final
 import numpy as np
 
 from compute.flower.array_files import ArrayFile, ArrayForm, ArrayWriter
+from compute.studies.rounds.blocks import MAGNITUDE_MAX
 from compute.studies.rounds.parcels import WEIGHTS_FILE
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -56,6 +57,17 @@ def replace_start(path: Path, earlier: EarlierWeights) -> int:
                 writer.write(name, start, values)
     draft.replace(path)
     return len(given.forms)
+
+
+def check_range(path: Path) -> None:
+    """Refuse start weights that no site can average. Raises Invalid(`flower_start_unfit`)."""
+    file = ArrayFile(path)
+    for name, form in file.forms.items():
+        for start in range(0, form.size if form.kind == "f8" else 0, PIECE_VALUES):
+            sizes = np.abs(file.read(name, start, min(PIECE_VALUES, form.size - start)))
+            if (np.isfinite(sizes) & (sizes >= MAGNITUDE_MAX)).any():
+                why = f"the start weights {quoted(name)} have values beyond ±3.4e38"
+                raise Invalid("flower_start_unfit", f"{why}, the most that a study can average")
 
 
 def _check_forms(own: ArrayFile, earlier: EarlierWeights) -> None:
