@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Any, Final
 
 from compute.flower import host
@@ -18,11 +18,14 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import PYTHON, public_environment
 from p2p_aios.system.disk import bound_log
 from p2p_aios.system.process import ONE_THREAD
+from p2p_aios.system.refusal import FULL_DISK, REASONS
 
 CHECK_S: Final = 0.25
 EXIT_S_MAX: Final = 3.0
 """After its reply. A thread of the app may keep it from ending by itself."""
 OUTPUT_BYTES_SHOWN: Final = 4096
+ROOM_BYTES_MIN: Final = 1 << 20
+"""An app that fails on a disk with less room is taken to have failed for that."""
 QUIET: Final = {"FLWR_TELEMETRY_ENABLED": "0", "FLWR_DISABLE_UPDATE_CHECK": "1"}
 _WITHHELD: Final = re.compile(
     r"^(AIOS_|RAY_|FLWR_|PYTHON|VIRTUAL_ENV$|PGPASS)"
@@ -100,8 +103,8 @@ class InstalledApp:
         output: gets what the app prints. check: stops the app and its descendants by raising.
 
         Raises Invalid(`flower_app_failed`), whose message has only the kind of error, and whose
-        detail `whole` has all of it; Unavailable(`flower_app_stopped`); OSError; the refusals of
-        `host`; and as `read` and `AppProject.run_config`.
+        detail `whole` has all of it; Unavailable(`flower_app_stopped`); OSError, also if the app
+        meets a full disk; the refusals of `host`; and as `read` and `AppProject.run_config`.
         """
         with TemporaryDirectory(prefix="app-", dir=scratch) as name:
             return self._ask_in(Path(name).absolute(), order, output, check)
@@ -116,9 +119,12 @@ class InstalledApp:
         (folder / "order").write_text(json.dumps(order))
         status = self._run(folder, output, check)
         if not (fields := _read_reply(folder)):
+            _check_room(folder.parent, self.folder)
             raise _explain_exit(status, output)
         said = json.loads(fields.replace(os.fsencode(folder / "code"), b"."))
         if "error" in said:
+            _check_error(said["details"])
+            _check_room(folder.parent, self.folder)
             raise _failed(f"in {said['doing']}, with {said['error'][:64]}", said["details"])
         if "refusal" in said:
             raise Invalid(said["refusal"], said["why"])
@@ -174,6 +180,32 @@ def _read_reply(folder: Path) -> bytes:
 
 def _open_private(path: str, flags: int) -> int:
     return os.open(path, flags, 0o600)
+
+
+def _check_error(traceback: str) -> None:
+    """Raise an OSError if the app has told of a full disk. Libraries keep only the text of that."""
+    for number in FULL_DISK:
+        # PyTorch's loaders say the same of /dev/shm, where no wait makes room.
+        if os.strerror(number) in traceback and "</torch_" not in traceback:
+            told = next(line for line in traceback.splitlines() if os.strerror(number) in line)
+            raise OSError(number, f"the app cannot write ({told.strip()}): {REASONS[number][1]}")
+
+
+def _check_room(*folders: Path) -> None:
+    """Raise an OSError if a disk is full: an app may lack the room to say so, or not say why.
+
+    Only an attempt shows a quota.
+    """
+    for folder in folders:
+        try:
+            with TemporaryFile(dir=folder) as file:
+                file.write(os.urandom(ROOM_BYTES_MIN))  # Some disks store zeros without room.
+                file.flush()
+                os.fsync(file.fileno())
+        except OSError as error:
+            if error.errno in FULL_DISK:
+                why = f"the app cannot write in {folder}: {REASONS[error.errno][1]}"
+                raise OSError(error.errno, why) from None
 
 
 def _explain_exit(status: int, output: Path) -> Exception:

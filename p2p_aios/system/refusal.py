@@ -51,6 +51,7 @@ REASONS: Final = {
     errno.ENOLCK: ("system_refused", "the disk does not support locks; use a local disk"),
 }
 """Code and message for each error number."""
+FULL_DISK: Final = (errno.ENOSPC, errno.EDQUOT)
 
 log = logging.getLogger(__name__)
 
@@ -65,6 +66,15 @@ def reason(error: OSError) -> str:
     if number in REASONS and told in (None, os.strerror(number)):
         return REASONS[number][1]
     return told or str(error) or type(error).__name__
+
+
+def raise_full_disk(error: BaseException) -> None:
+    """Raise an OSError if a full disk has led to this error. For work that waits for room."""
+    earlier: BaseException | None = error
+    while earlier is not None:
+        if isinstance(earlier, OSError) and earlier.errno in FULL_DISK:
+            raise OSError(earlier.errno, earlier.strerror, earlier.filename)
+        earlier = earlier.__context__
 
 
 def warn_if_home_is_read_only(error: Exception) -> None:

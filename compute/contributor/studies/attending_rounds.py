@@ -65,7 +65,7 @@ class AttendedRounds:
             return self._ask(record, NotePurpose.NEEDS_STATE)
         # A site whose app fails must not make each round wait for it.
         is_missed = self._place in record.absent and record.messages[self._place] is None
-        may_return = is_missed and not rounds.failures and not rounds.checkpoint.state.is_over
+        may_return = is_missed and not rounds.is_failing and not rounds.checkpoint.state.is_over
         if may_return and (note := self._ask(record, NotePurpose.RETURNED)):
             return note
         while not rounds.checkpoint.state.is_over:

@@ -55,12 +55,8 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait, require
 from p2p_aios.ledger.studies.records import StudyAgreement, StudyRecord
-from p2p_aios.types.studies import (
-    JoinStudy,
-    SignResult,
-    StopCause,
-    StopStudy,
-)
+from p2p_aios.system.refusal import raise_full_disk
+from p2p_aios.types.studies import JoinStudy, SignResult, StopCause, StopStudy
 from p2p_aios.units import Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
@@ -118,6 +114,7 @@ class SitePart:
         except StudyStopped, AiosError, OSError:
             raise
         except Exception as fault:  # noqa: BLE001  # boundary: its text may have a cell or total
+            raise_full_disk(fault)
             log.error("%s", "".join(traceback.format_tb(fault.__traceback__)))
             why = f"the site's calculation has failed ({type(fault).__name__})"
             self._end(StopCause.FAILED, Invalid("study_failed", why))
@@ -477,6 +474,7 @@ class SitePart:
         try:
             yield
         except Invalid as fault:
+            raise_full_disk(fault)
             if fault.has(Trait.GONE, Trait.MALFORMED):
                 self._end(StopCause.FAILED, fault)
             why = SHARED_REASON + fault.message if is_shared else fault.message

@@ -33,6 +33,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.progress import describe_duration
 from p2p_aios.system.files import sync_folder
+from p2p_aios.system.refusal import raise_full_disk
 from p2p_aios.types.action import Action
 from p2p_aios.types.rounds import ITEM_BYTES_MAX, MASKED_CHUNK_BYTES_MAX
 from p2p_aios.types.studies import AnswerStep
@@ -44,6 +45,8 @@ ATTEMPTS_MIN: Final = 3
 RETRYING_S_MAX: Final = 3600.0
 """A site tries a failed app again for as long as the study has run, but at most so long."""
 PAUSE_S_MAX: Final = 300.0
+DISK_PAUSE_S: Final = 10.0
+"""After a turn that could not use its disk. A site never gives such a turn up."""
 MODELS_ON_DISK: Final = 6
 """The old and the new weights, the trained ones, two uploads and their sum."""
 
@@ -103,7 +106,8 @@ class SiteRounds:
         self.folder.path.mkdir(0o700, exist_ok=True)
         sync_folder(journal.place)
         self._latest: tuple[Checkpoint, RoundMember] | None = None
-        self.failures, self._retries_at_s, self._gives_up_at_s = 0, 0.0, 0.0
+        self._failures, self._retries_at_s, self._gives_up_at_s = 0, 0.0, 0.0
+        self._disk_error: OSError | None = None
         if (kept := read_checkpoint(journal)) is not None:
             check_files(self.folder, kept)
             self._enter(kept)
@@ -112,6 +116,11 @@ class SiteRounds:
     @property
     def has_begun(self) -> bool:
         return self._latest is not None
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether the site's latest attempt at a turn has failed."""
+        return bool(self._failures or self._disk_error)
 
     @property
     def checkpoint(self) -> Checkpoint:
@@ -250,28 +259,39 @@ class SiteRounds:
 
     def _take_turn(self, rows: SiteRows) -> bool:
         if time.monotonic() < self._retries_at_s:
+            if self._disk_error:  # So the site logs it once, and not after each pause.
+                raise self._disk_error.with_traceback(None)
             return False
+        self._disk_error = None
         try:
-            self.member.round.take_turn(rows)
+            try:
+                self.member.round.take_turn(rows)
+            except Invalid as fault:  # As from a module that saves a file.
+                raise_full_disk(fault)
+                raise
+        except OSError as error:
+            self._failures, self._disk_error = 0, error
+            self._retries_at_s = time.monotonic() + DISK_PAUSE_S
+            raise
         except Invalid as fault:
             if fault.code != "flower_app_failed" or not self._plan_retry():
                 raise
             return False
-        self.failures = 0
+        self._failures = 0
         return True
 
     def _plan_retry(self) -> bool:
         """With a quorum, a site whose app has worked before never ends the study for the others."""
         now_s = time.monotonic()
-        if not self.failures:
+        if not self._failures:
             run_s = time.time() - (self._journal.place / "answer-0").stat().st_mtime
             self._gives_up_at_s = now_s + min(run_s, RETRYING_S_MAX)
-        self.failures += 1
+        self._failures += 1
         has_worked = self.checkpoint.state.rounds > 0
         may_wait = has_worked and (self.keys.quorum or now_s < self._gives_up_at_s)
-        if self.failures >= ATTEMPTS_MIN and not may_wait:
+        if self._failures >= ATTEMPTS_MIN and not may_wait:
             return False
-        pause_s = min(2.0 ** min(self.failures - 1, 16), PAUSE_S_MAX)
+        pause_s = min(2.0 ** min(self._failures - 1, 16), PAUSE_S_MAX)
         self._retries_at_s = now_s + pause_s
         log.warning("study %s: trying the app again in %s", self._name, describe_duration(pause_s))
         return True

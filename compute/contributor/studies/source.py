@@ -31,6 +31,7 @@ from compute.contributor.studies.times import SPELLED_TYPE
 from compute.privacy.accounts import DataNames, name_cids, name_place
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.system.refusal import raise_full_disk
 from p2p_aios.tables.names import find_columns
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable, open_untyped
@@ -64,6 +65,7 @@ def hiding_cause(origin: DataOrigin, stamp: tuple[int, ...] | None) -> Iterator[
     try:
         yield
     except (AiosError, pa.ArrowException) as fault:
+        raise_full_disk(fault)
         # Arrow's messages may repeat a cell.
         why = fault if isinstance(fault, AiosError) else type(fault).__name__
         log.warning("the data cannot be read for a study: %s", why)

@@ -14,6 +14,7 @@ from compute.privacy.budget import PrivacyCharge
 from compute.studies.cohort import read_cohort
 from compute.studies.registry import find_algorithm, read_asked
 from p2p_aios.errors import Invalid
+from p2p_aios.system.refusal import raise_full_disk
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.studies import SubmitStudy
 from p2p_aios.units import ZERO_HASH, Hash
@@ -57,6 +58,7 @@ class TableInput:
                 self._folder, origin, site.key, needs, cohort, site.memory, terms=terms
             )
         except Invalid as fault:
+            raise_full_disk(fault)
             return InputRefusal(UsedData(origin.name, self._version, (), 0), fault)
         self._snapshot, self._version = rows, rows.manifest.data.version
         stored = None if isinstance(origin.place, Path) else origin.place

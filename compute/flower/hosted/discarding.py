@@ -34,11 +34,7 @@ def discard_writes(name: str, folder: Path, seccomp: Sequence[Any] | None) -> No
         refuse(f"{name}, beside the running process {program!r},", f"end that first: {risk}")
     for path in _list_mapped():
         refuse(f"{name}, while {path} is mapped for writing,", f"close that first: {risk}")
-    with TemporaryFile(dir=folder) as sink:
-        os.dup2(sink.fileno(), _SINK)
-    if seccomp is None or not _install_filter(*seccomp):
-        how = "submit from Linux with seccomp, on x86-64 or ARM64"
-        refuse(f"{name}, from this machine,", f"{how}: {risk}")
+    discard_new_files(name, folder, seccomp)
     for link in [*Path("/proc/self/fd").iterdir()]:
         with suppress(OSError):  # It has been closed meanwhile.
             descriptor, status = int(link.name), link.stat()
@@ -46,6 +42,15 @@ def discard_writes(name: str, folder: Path, seccomp: Sequence[Any] | None) -> No
             is_written = fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_WRONLY | os.O_RDWR)
             if is_named and is_written and not link.readlink().is_relative_to(folder):
                 os.dup2(_SINK, descriptor)
+
+
+def discard_new_files(name: str, folder: Path, seccomp: Sequence[Any] | None) -> None:
+    """Discard only what is written to files that are opened from now on."""
+    with TemporaryFile(dir=folder) as sink:
+        os.dup2(sink.fileno(), _SINK)
+    if seccomp is None or not _install_filter(*seccomp):
+        how = "submit it from Linux with seccomp, on x86-64 or ARM64"
+        refuse(f"{name}, whose writes this machine cannot discard,", how)
 
 
 def empty_sink() -> None:

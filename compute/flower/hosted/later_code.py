@@ -25,12 +25,7 @@ def find_skipped() -> tuple[str, bool]:
 
     The code is read and not run, because it would save the start weights as the final model.
     """
-    frames = [
-        frame
-        for frame, _ in traceback.walk_stack(sys._getframe())
-        if frame.f_globals.get("__name__", "").partition(".")[0] != "flwr"
-        and not Path(frame.f_code.co_filename).is_relative_to(Path(__file__).parents[1])
-    ]
+    frames = _list_app_frames()
     has_more = uses_grid = False
     for frame in frames:
         grids = {name for name, value in frame.f_locals.items() if type(value) is IdleGrid}
@@ -43,10 +38,32 @@ def find_skipped() -> tuple[str, bool]:
     return f"{Path(frames[0].f_code.co_filename).name}, line {frames[0].f_lineno}", uses_grid
 
 
+def runs_on_leaving() -> bool:
+    """Whether the ServerApp is within a `try`, whose other blocks may run when it is left."""
+    return any(
+        isinstance(node, ast.Try) and _spans(node, frame.f_lineno)
+        for frame in _list_app_frames()
+        for node in ast.walk(_parse_file(frame))
+    )
+
+
+def _list_app_frames() -> list[FrameType]:
+    return [
+        frame
+        for frame, _ in traceback.walk_stack(sys._getframe())
+        if frame.f_globals.get("__name__", "").partition(".")[0] != "flwr"
+        and not Path(frame.f_code.co_filename).is_relative_to(Path(__file__).parents[1])
+    ]
+
+
+def _parse_file(frame: FrameType) -> ast.Module:
+    return ast.parse("".join(linecache.getlines(frame.f_code.co_filename)))
+
+
 def _read_later_code(frame: FrameType) -> list[ast.AST] | None:
     """What a function may still run after its current call. None if its source is not found."""
     code, line = frame.f_code, frame.f_lineno
-    for node in ast.walk(ast.parse("".join(linecache.getlines(code.co_filename)))):
+    for node in ast.walk(_parse_file(frame)):
         if isinstance(node, ast.FunctionDef) and node.name == code.co_name and _spans(node, line):
             return [*_list_later(node.body, line)]
     return None

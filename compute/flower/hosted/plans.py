@@ -45,7 +45,7 @@ def plan_rounds(folder: Path, order: dict[str, Any]) -> NoReturn:
             "messages": write_messages(sent),
         }
 
-    run_server(order, plan)
+    run_server(folder, order, plan)
 
 
 def _find_base(strategy: Any) -> type:

@@ -11,7 +11,8 @@ from typing import Any, NoReturn
 from compute.flower.hosted import own_loop
 from compute.flower.hosted.answers import HostAnswer, refuse, refuse_masking
 from compute.flower.hosted.client import ClientHost
-from compute.flower.hosted.later_code import IdleGrid
+from compute.flower.hosted.discarding import discard_new_files
+from compute.flower.hosted.later_code import IdleGrid, runs_on_leaving
 from compute.flower.hosted.records import NUMPY, read_record
 
 
@@ -27,11 +28,20 @@ class StartedStrategy:
     evaluate_fn: Any = None
 
 
-def run_server(order: Mapping[str, Any], answer: Callable[[StartedStrategy], Any]) -> NoReturn:
-    """Leave the ServerApp with what `answer` makes of its first strategy."""
+def run_server(
+    folder: Path, order: Mapping[str, Any], use: Callable[[StartedStrategy], Any]
+) -> NoReturn:
+    """Leave the ServerApp with what `use` makes of its first strategy."""
     from flwr.app import Context, RecordDict
     from flwr.server import ServerApp, workflow
     from flwr.server.server import Server, init_defaults
+
+    def answer(started: StartedStrategy) -> Any:
+        try:
+            return use(started)
+        finally:
+            if runs_on_leaving():  # A `finally` would save the start weights as the final model.
+                discard_new_files("a strategy within a `try`", folder, order["seccomp"])
 
     def start_legacy(strategy: Any, rounds: int) -> NoReturn:
         started = StartedStrategy(strategy, rounds, True, None, {}, {}, _find_evaluate(strategy))
@@ -64,7 +74,6 @@ def run_server(order: Mapping[str, Any], answer: Callable[[StartedStrategy], Any
 
 def evaluate_result(folder: Path, order: dict[str, Any]) -> NoReturn:
     """Call the strategy's `evaluate_fn` as after the last round."""
-    del folder
     ClientHost(order)
 
     def evaluate(started: StartedStrategy) -> dict[str, Any]:
@@ -79,7 +88,7 @@ def evaluate_result(folder: Path, order: dict[str, Any]) -> NoReturn:
             metrics = started.evaluate_fn(order["rounds"], record) or {}
         return {"metrics": {str(name): _make_plain(value) for name, value in metrics.items()}}
 
-    run_server(order, evaluate)
+    run_server(folder, order, evaluate)
 
 
 def is_own(part: Any) -> bool:

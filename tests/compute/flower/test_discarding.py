@@ -108,6 +108,14 @@ def test_what_cannot_be_discarded_is_refused(rehearse, before, saving, words):
         rehearse(saving, before)
 
 
+def test_a_server_app_that_saves_in_a_finally_does_not_save_its_start_weights(tmp_path):
+    *code, start = MESSAGES.splitlines()
+    code += ["    try:", f"    {start}", "    finally:", "        np.save('final', weight)"]
+    (tmp_path / "final.npy").write_text("real")
+    ALGORITHM.make(install(write_app(tmp_path, "\n".join(code))))
+    assert (tmp_path / "final.npy").read_bytes() == b"real"
+
+
 def test_a_machine_without_the_filter_refuses_the_rehearsal(rehearse, monkeypatch):
     monkeypatch.setattr(callfilter, "_MACHINES", {})
     with pytest.raises(Invalid, match=r"flower_unsupported: Saving.*Linux with seccomp"):

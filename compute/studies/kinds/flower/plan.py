@@ -96,7 +96,7 @@ def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
     if options.rounds and ROUNDS_KEY in options.app.read().defaults:
         changes[ROUNDS_KEY] = options.rounds
     order = {"action": "plan", "run": 1, "site": 0, "sites": options.sites, "run_config": changes}
-    order |= {"rounds": options.rounds, "rounds_max": ROUNDS_MAX, "seccomp": write_discarding()}
+    order |= {"rounds": options.rounds, "rounds_max": ROUNDS_MAX}
     plan = _ask(options.app, order | {"weights": str(start.path)})
     if not 1 <= plan["rounds"] <= ROUNDS_MAX:
         why = f"a study has 1 to {ROUNDS_MAX:,} rounds, not {plan['rounds']:,}; give --rounds"
@@ -206,6 +206,7 @@ def _settings_malformed() -> Invalid:
 
 
 def _ask(app: InstalledApp, order: dict[str, Any]) -> Any:
+    order = order | {"seccomp": write_discarding()}
     with TemporaryDirectory(prefix="aios-flower-") as scratch:
         return json.loads(app.ask(order, Path(scratch), Path(scratch, "output")))
 

@@ -4,6 +4,7 @@ import shutil
 from collections import Counter, namedtuple
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import pytest
 import trio
@@ -13,6 +14,7 @@ from compute.contributor.log.listing import read_entries
 from compute.contributor.log.store import SiteLog
 from compute.contributor.studies import rounds as site_rounds
 from compute.contributor.studies.journal import StudyJournal, list_journals
+from compute.models.pytorch.running import running
 from compute.sdk.last_round import save_kept_round
 from compute.sdk.studies import cancel_study
 from compute.sdk.study_folder import save_study
@@ -100,6 +102,21 @@ async def test_a_site_goes_on_from_its_last_round_after_restarts_and_errors(site
         numbers = [number for at, number in sites.turns if at == site]
         assert numbers == sorted(numbers)
     assert sites.turns.count((2, 3)) >= 3
+
+
+async def test_a_module_that_meets_a_full_disk_is_tried_again_after_a_pause(
+    sites, monkeypatch, caplog
+):
+    def save_once(*turn):
+        if turn == (1, 2) and sites.turns.count(turn) == 1:
+            with running("nets:Net"):
+                Path("/dev/full").write_bytes(b"a checkpoint")
+
+    monkeypatch.setattr(site_rounds, "DISK_PAUSE_S", 1.0)
+    sites.walk.HOOKS.append(save_once)
+    await sites.collect(await sites.submit())
+    sites.check_weights([EVERYONE] * 3)
+    assert caplog.text.count("the disk is full") == 1
 
 
 async def test_a_lasting_error_gives_the_last_round_to_submitter_and_sites(sites, monkeypatch):
