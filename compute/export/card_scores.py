@@ -14,9 +14,13 @@ from compute.features.document import FeaturesDocument, NumberLabel
 
 CLASSES_SHOWN: Final = 12
 """With more classes, the card lists the weakest ones, and the most frequent mistakes."""
-_COUNTED: Final = """\
-Baselines and counts come from the test rows (`report.json`), and the chain does not record them.
-The 95 % intervals assume independent rows, and do not allow for the choice of the best round."""
+_COUNTED: Final = (
+    "Baselines and counts come from the test rows (`report.json`), and the chain does not record "
+    "them."
+)
+_INTERVALS: Final = (
+    "The 95 % intervals assume independent rows, and do not allow for the choice of the best round."
+)
 
 
 def write_metadata(review: ModelReview, own: Mapping[str, str], has_onnx: bool) -> str:
@@ -49,9 +53,9 @@ def write_scores(review: ModelReview) -> Iterator[str]:
     if counts is None:
         yield "The test rows were not counted again for this card."
         return
-    yield _COUNTED
+    yield f"{_COUNTED}\n{_INTERVALS}" if review.has_intervals else _COUNTED
     if classes:
-        yield from _write_classes(counts, [*map(plain, classes)])
+        yield from _write_classes(counts, [*map(plain, classes)], review.has_intervals)
     if counts.calibration:
         yield "### Calibration"
         yield "Each point stands for rows with similar predictions. It should be on the line."
@@ -67,7 +71,7 @@ def describe_decision(features: FeaturesDocument) -> str:
     return f"{named} The model predicts the likeliest class." if classes else ""
 
 
-def _write_classes(counts: RowCounts, names: list[str]) -> Iterator[str]:
+def _write_classes(counts: RowCounts, names: list[str], has_intervals: bool) -> Iterator[str]:
     cells = Counter({(cell.true, cell.predicted): cell.rows for cell in counts.confusion})
     real, shown, is_whole = counts.classes, list(range(len(names))), len(names) <= CLASSES_SHOWN
     yield "### Classes"
@@ -79,7 +83,7 @@ def _write_classes(counts: RowCounts, names: list[str]) -> Iterator[str]:
     rows = [["class", "test rows", "share", "recall", "precision"]]
     for k in shown:
         said = sum(count for (_, predicted), count in cells.items() if predicted == k)
-        rates = (_share(cells[k, k], whole) for whole in (real[k], said))
+        rates = (_share(cells[k, k], whole, has_intervals) for whole in (real[k], said))
         rows.append([names[k], f"{real[k]:,}", f"{100 * real[k] / sum(real):.1f} %", *rates])
     yield table([row if cells else row[:3] for row in rows])
     if cells and is_whole:
@@ -91,6 +95,8 @@ def _write_classes(counts: RowCounts, names: list[str]) -> Iterator[str]:
         yield table([["true class", "predicted", "test rows"], *wrong[:CLASSES_SHOWN]])
 
 
-def _share(hits: int, rows: int) -> str:
-    ends = share_interval(hits, rows)
-    return "unknown" if ends is None else f"{hits / rows:.3f} ({ends[0]:.3f}–{ends[1]:.3f})"
+def _share(hits: int, rows: int, has_interval: bool) -> str:
+    if (ends := share_interval(hits, rows)) is None:
+        return "unknown"
+    interval = f" ({ends[0]:.3f}–{ends[1]:.3f})" if has_interval else ""
+    return f"{hits / rows:.3f}{interval}"

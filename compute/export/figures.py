@@ -101,8 +101,10 @@ def draw_curve(review: ModelReview) -> bytes:
     return _encode_png(figure)
 
 
-def draw_calibration(features: FeaturesDocument, bins: Sequence[CalibrationBin]) -> bytes:
-    """`calibration.png` of a model folder. Shares have their 95 % intervals."""
+def draw_calibration(
+    features: FeaturesDocument, bins: Sequence[CalibrationBin], has_intervals: bool = True
+) -> bytes:
+    """`calibration.png` of a model folder. Shares can have their 95 % intervals."""
     points = np.array([(part.predicted, part.observed) for part in bins]).T / ONE
     figure = Figure(figsize=(4.8, 4.4), layout="constrained")
     axes, label, place = figure.subplots(), features.label, positive_place(features)
@@ -112,8 +114,10 @@ def draw_calibration(features: FeaturesDocument, bins: Sequence[CalibrationBin])
     else:
         title = "the predicted class" if place is None else f"'{classes_of(features)[place]}'"
         ends = [share_interval(round(part.observed * part.rows / ONE), part.rows) for part in bins]
-        axes.vlines(points[0], *np.array(ends).T, color=STYLES[2][0])
-        axes.set(xlabel="mean predicted probability", ylabel="true share, with its 95 % interval")
+        axes.set(xlabel="mean predicted probability", ylabel="true share")
+        if has_intervals:
+            axes.vlines(points[0], *np.array(ends).T, color=STYLES[2][0])
+            axes.set(ylabel="true share, with its 95 % interval")
     axes.plot(*points, "o", color=STYLES[0][0], markersize=5)
     low, *_, high = sorted((*axes.get_xlim(), *axes.get_ylim()))
     axes.plot((low, high), (low, high), color=MUTED, lw=1, ls="--", zorder=0)

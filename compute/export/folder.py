@@ -67,5 +67,7 @@ def _draw_pictures(review: ModelReview) -> dict[str, bytes]:
     if course := proven.fairness:
         pictures[files.FAIRNESS_FILE] = draw_report(course[review.manifest.best.round or 0], course)
     if counts and counts.calibration:
-        pictures[files.CALIBRATION_FILE] = draw_calibration(review.features, counts.calibration)
+        pictures[files.CALIBRATION_FILE] = draw_calibration(
+            review.features, counts.calibration, review.has_intervals
+        )
     return pictures

@@ -37,6 +37,11 @@ TRAINING_VERSION: Final = 4
 """Its card has `warnings`, and its rows are divided by persons."""
 WARNED_VERSION: Final = 5
 """As `VERSION`, for the folder of a task that has `warnings`."""
+TESTED_PERSONS: Final = (
+    "Persons have several test rows, so the scores have no intervals, and those of a fairness "
+    "report are too narrow."
+)
+"""With this among its `warnings`, a card has no intervals. Stored folders have these very words."""
 WARNINGS_MAX: Final = 32
 WARNING_CHARS_MAX: Final = 1000
 MANIFEST_BYTES_MAX: Final = 4 << 20

@@ -6,7 +6,7 @@ The texts of users are not escaped here. The card has these words: see `compute.
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from math import fsum, sqrt
 from pathlib import Path
@@ -105,6 +105,11 @@ class ModelReview:
         return (self.counts or _NO_COUNTS).start
 
     @property
+    def has_intervals(self) -> bool:
+        """They take the test rows as independent, so a card omits them where that is wrong."""
+        return files.TESTED_PERSONS not in self.manifest.warnings
+
+    @property
     def protection(self) -> str:
         text, parent = describe_protection(self.manifest), self.proven.parent
         if self.manifest.guarantee is None:
@@ -152,6 +157,10 @@ class ModelReview:
 
     def scores(self) -> Iterator[ComparedScore]:
         """The first is the main one."""
+        for score in self._compare_scores():
+            yield score if self.has_intervals else replace(score, interval=None)
+
+    def _compare_scores(self) -> Iterator[ComparedScore]:
         best, counts, label = self.manifest.best, self.counts or _NO_COUNTS, self.features.label
         if best.score is None:
             return

@@ -23,12 +23,13 @@ from compute.features.api import (
 from compute.features.document import FeaturesDocument, is_by_order
 from compute.planning.comparison import compare_sites
 from compute.planning.masking import round_rows
-from compute.planning.persons import ROW_GUARANTEE, note_persons
+from compute.planning.persons import ROW_GUARANTEE, doubt_tested_persons, note_persons
 from compute.planning.reading import DividedRows
 from compute.planning.request import TaskRequest
 from compute.planning.split import locating
 from compute.planning.tables import OnWarning, warn_of_text, warn_of_unknown
 from compute.planning.wishes import TaskWishes, wrong_wish
+from compute.studies.quality.accepting import refuse_row_epsilon
 from compute.studies.training.doubts import doubt_copies, doubt_inputs, doubt_table
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
@@ -94,6 +95,8 @@ def note_doubts(
         warn_of_unknown(features, test, warn)
     if _stands_in(request, tables):
         if wishes.person and wishes.has_guarantee:
+            if not wishes.accept:
+                raise refuse_row_epsilon("--person says that persons have several rows")
             warn(ROW_GUARANTEE)
         return
     for text in compare_sites(features, tables):
@@ -108,7 +111,8 @@ def doubt_task(request: TaskRequest, features: FeaturesDocument, divided: Divide
     """List the warnings that the model's card repeats. With `is_test_only`, only of `test`."""
     wishes = request.wishes
     has_goal = bool(wishes.goal or request.start_from)
-    doubts = [*divided.doubts, *doubt_table(features, divided.sample.table, has_goal)]
+    doubts = doubt_tested_persons(wishes, request.label, divided.test)
+    doubts += [*divided.doubts, *doubt_table(features, divided.sample.table, has_goal)]
     if request.test is None:  # `check_copies` has compared a given table.
         tested, learned = hash_contents([divided.test, divided.sample], request.label, wishes)
         doubts += doubt_copies(count_common(tested, learned), len(tested))

@@ -5,10 +5,13 @@ from typing import Final
 
 import numpy as np
 
+from compute.export.manifest import TESTED_PERSONS
 from compute.features.api import TableColumns, numbers_persons
 from compute.features.document import FeaturesDocument, basket_of
 from compute.planning.split import find_person, persons_of
 from compute.planning.wishes import TaskWishes
+from compute.studies.quality.accepting import ACCEPT_REPEATS, refuse_row_epsilon
+from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.reader import LoadedTable
 
@@ -23,7 +26,10 @@ def note_persons(
     sites: Sequence[LoadedTable],
     test: LoadedTable | None,
 ) -> Iterator[str]:
-    """Sentences for the owner of the tables. test: None if rows of the sites are held back."""
+    """Sentences for the owner of the tables. test: None if rows of the sites are held back.
+
+    Raises Invalid(`persons_repeated`), unless the user has accepted that identifiers repeat.
+    """
     label, person = features.label.name, wishes.person
     if (basket := basket_of(features)) is not None:
         if basket.size <= ITEMS_FEW:
@@ -43,6 +49,8 @@ def note_persons(
     sites = [site for site in sites if TableColumns(site.table).spelling(person)]
     if sites and wishes.has_guarantee:
         most = np.bincount(np.concatenate(persons_of(sites, person))).max(initial=0)
+        if most > 1 and not wishes.accept:
+            raise refuse_row_epsilon(f"one {quoted(person)} has up to {most:,} rows")
         if most > 1:
             yield (
                 f"{ROW_GUARANTEE}: one {quoted(person)} has up to {most:,} "
@@ -55,10 +63,23 @@ def note_persons(
         harm = "their test rows become public, and " if wishes.is_private else ""
         for site, persons in zip(sites, trained, strict=True):
             if count := len(np.intersect1d(tested, persons)):
-                yield (
+                said = (
                     f"{test.path} shares {count:,} of its values of {quoted(person)} with "
                     f"{site.path}; if these are the same persons, {harm}the scores are too good"
                 )
+                if wishes.person and not wishes.accept:
+                    way = f"Remove them from --test, or if they are others, give {ACCEPT_REPEATS}"
+                    raise Invalid("persons_repeated", f"{said}. {way}")
+                yield said
+
+
+def doubt_tested_persons(wishes: TaskWishes, label: str, test: LoadedTable) -> list[str]:
+    """Make the warning that takes the intervals from a card, if persons have several test rows."""
+    person = None if wishes.per else wishes.person or guess_person([test], label, wishes)
+    if person is None or not TableColumns(test.table).spelling(person):
+        return []
+    (persons,) = persons_of([test], person)
+    return [TESTED_PERSONS] if len(np.unique(persons)) < len(persons) else []
 
 
 def guess_person(sites: Sequence[LoadedTable], label: str, wishes: TaskWishes) -> str | None:

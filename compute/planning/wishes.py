@@ -137,6 +137,10 @@ class TaskWishes:
     threshold: Annotated[
         float | None, WishFlag("X", "Predict --positive from this probability on.")
     ] = None
+    accept: Annotated[
+        str | None,
+        WishFlag("FINDING", "repeated-ids: go on although an id repeats.", words=("repeated-ids",)),
+    ] = None
     is_legacy: bool = False
     """Whether to plan as AIOS 0.13.1 did, in order to repeat one of its training jobs."""
     reads_types: bool = True

@@ -5,6 +5,7 @@ import pandas as pd
 import pyarrow as pa
 import pytest
 
+from compute.export.manifest import TESTED_PERSONS
 from compute.fairness.audit_rows import read_audit_rows
 from compute.planning.split import hold_back, persons_of
 from compute.planning.steps import plan_request
@@ -64,6 +65,28 @@ def test_the_public_rows_of_a_task_need_not_name_their_persons(tmp_path, hidden)
     assert PERSON not in (folder / "features.json").read_text()
 
 
+@pytest.mark.parametrize("person", [PERSON, None])
+def test_an_epsilon_for_persons_with_several_rows_is_refused(person):
+    site, test = visits(0, 50), visits(45, 60).drop(columns=PERSON)
+    with pytest.raises(Invalid, match=r"persons_repeated.*up to 6 rows.*--accept repeated-ids"):
+        told(site, test, person=person, epsilon=1)
+    private = told(site, test, person=person, epsilon=1, accept="repeated-ids")
+    assert f"not for a person: one '{PERSON}' has up to 6 rows" in private
+
+
+def test_test_rows_of_named_persons_who_also_train_are_refused():
+    site, test = visits(0, 50), visits(45, 60)
+    with pytest.raises(Invalid, match=r"persons_repeated.*shares 5 of.*--accept repeated-ids"):
+        told(site, test, person=PERSON)
+    assert "shares 5 of" in told(site, test, person=PERSON, accept="repeated-ids")
+
+
+@pytest.mark.parametrize("person", [PERSON, None])
+def test_the_card_is_told_of_persons_with_several_test_rows(person):
+    assert TESTED_PERSONS in told(visits(0, 50), person=person)
+    assert TESTED_PERSONS not in told(visits(0, 200).drop_duplicates(PERSON), person=person)
+
+
 def test_the_user_is_told_what_repeated_persons_mean():
     site, test = visits(0, 50), visits(45, 60)
     assert "either all learned or all held back" in told(site)
@@ -71,8 +94,6 @@ def test_the_user_is_told_what_repeated_persons_mean():
     assert "shares 5 of" in told(site.drop_duplicates(PERSON), test)
     assert "too good" not in told(site, person=PERSON)
     assert f"shares 5 of its values of '{PERSON}' with table 1" in told(site, test)
-    private = told(site, test.drop(columns=PERSON), person=PERSON, epsilon=1)
-    assert f"not for a person: one '{PERSON}' has up to 6 rows" in private
     with pytest.raises(Invalid, match="--person in place of --per"):
         told(site, per=PERSON)
 

@@ -12,6 +12,7 @@ from compute.export.card import write_card
 from compute.export.card_scores import write_scores
 from compute.export.descriptions import metrics_of
 from compute.export.evaluation import ConfusionCell, RowCounts, fit_score
+from compute.export.manifest import TESTED_PERSONS, with_warnings
 from compute.export.model import load_model
 from compute.export.review import auc_interval, read_review
 from compute.features.document import DecisionRule
@@ -92,6 +93,15 @@ def test_it_says_who_is_in_the_model(folder, review):
         "1 round (1) left out: it declined (busy); "
         "1 round (2) left out: the saved weights are earlier"
     )
+
+
+def test_scores_of_persons_with_several_rows_have_no_intervals(review):
+    warned = replace(review, manifest=with_warnings(review.manifest, [TESTED_PERSONS]))
+    usual, plain = ("\n".join(write_scores(shown)) for shown in (review, warned))
+    for mark in "interval", "–":
+        assert mark in usual
+        assert mark not in plain
+    assert [score.value for score in warned.scores()] == [score.value for score in review.scores()]
 
 
 def test_it_warns_of_a_model_that_was_still_improving(review):
