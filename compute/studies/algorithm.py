@@ -111,8 +111,9 @@ class StudyFacts:
     """Those of the columns that some site has in its `SiteRows.codebooks`, or as `respelled`."""
     types: Mapping[str, ColumnType] = field(default_factory=dict)
     """What some site has in its `SiteRows.types`."""
-    untyped: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """By column, the sites with plain numbers or local times where others have a unit or zone."""
+    unlike: dict[str, dict[str, str]] = field(default_factory=dict)
+    """The differences that other steps find, for the checks to refuse: by `column_key` and site,
+    a key of `compute.studies.quality.differences.DIFFERENCES`."""
     inputs: set[str] = field(default_factory=set)
     """A training adds the columns that it learns from, once `unused` is complete."""
     checked: list[str] = field(default_factory=list)

@@ -102,25 +102,26 @@ def _mark_kind(column: str, rows: SiteRows) -> int:
 
 def _add_types(study: StudyFacts, counted: Sequence[str], codes: Sequence[int]) -> StudyFacts:
     """Note the types of the columns. Name the unit of durations, and zones that some sites lack."""
-    types, untyped = {}, {}
+    types = {}
     for place, name in enumerate(counted):
         numbers = [code // _TYPED for code in codes[place :: len(counted)]]
         if known := [kind for kind in ColumnType if kind in numbers]:
             types[column_key(name)] = known[0]
         own = [*zip(study.sites, study.kinds[name], numbers, strict=True)]
         if ColumnType.DURATION in known:
-            untyped[name] = tuple(site for site, kind, n in own if kind == "number" and not n)
+            plain = (site for site, kind, number in own if kind == "number" and not number)
+            study.unlike[column_key(name)] = dict.fromkeys(plain, "unit")
             study.warnings.append(
                 f"Column {in_quotes(name)} has durations, which count as seconds."
             )
         local = [site for site, kind, number in own if kind == "date" and not number]
         if ColumnType.ZONED in known and local:
-            untyped[name] = tuple(local)
+            study.unlike[column_key(name)] = dict.fromkeys(local, "zone")
             study.warnings.append(
                 f"Column {in_quotes(name)} has a time zone at some sites, but none at "
                 f"{', '.join(map(in_quotes, local))}, where its times count as UTC."
             )
-    return replace(study, types=types, untyped=untyped)
+    return replace(study, types=types)
 
 
 def _find_columns(sites: int) -> Asking[tuple[str, ...]]:

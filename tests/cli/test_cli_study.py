@@ -137,13 +137,16 @@ def test_a_training_names_only_values_that_can_fit(options, said):
         study.train(["a.csv", "b.csv"], label="y", **options)
 
 
-def test_cells_that_a_private_training_would_lose_get_a_note():
+def test_cells_that_a_private_training_would_lose_must_be_accepted():
     Path("b.csv").write_text("x;y\n" + "1,5;2\n1,5;1\n2;1\n2;2\n;1\nNA;\n" * 5)
     schema = {"y": [1, 2], "x": {"min": 0, "max": 9}}
-    order = order_study("train-private", label="y", positive=2, epsilon=1, schema=schema)
+    options = {"label": "y", "positive": 2, "epsilon": 1, "schema": schema}
+    order = order_study("train-private", **options)
     own = {name: (Path(f"{name}.csv"), TableOptions()) for name in "ab"}
     notes = []
-    run_checks(order, own, Path(), notes.append)
+    with pytest.raises(Invalid, match=r"sites_differ: 10 of 20 values.*--decimal.*--accept x"):
+        run_checks(order, own, Path(), notes.append)
+    run_checks(order_study("train-private", accept="x", **options), own, Path(), notes.append)
     assert notes.pop().text.startswith("10 of 20 values of 'x' in 'b' cannot be read")
     own["b"] = Path("b.csv"), TableOptions(decimal=",")
     run_checks(order, own, Path(), notes.append)

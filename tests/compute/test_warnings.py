@@ -74,7 +74,7 @@ def by_job(folder):
 
 def by_study(folder):
     sites, told = LocalSites(sorted(folder.glob("site-*.csv"))), []
-    order = order_study("train", label="y", model="linear")
+    order = order_study("train", label="y", model="linear", accept="repeated-ids")
     saved = study_tables(sites, order, folder / "study", None, told.append)
     said = [saved.summary, *saved.result.warnings]
     return [*(news.text for news in told), *said], read_card(folder / "study")

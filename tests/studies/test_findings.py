@@ -116,6 +116,13 @@ def test_a_unit_or_zone_that_a_site_lacks_is_refused(tmp_path, typed, plain, wor
     assert run_on_files(paths, "train", label="ill", model="linear", accept="days").documents
 
 
+def test_a_training_refuses_words_where_other_sites_have_numbers(tmp_path):
+    frames = spoilt()
+    frames[1]["bmi"] = np.where(frames[1].bmi > 27, "high", "low")
+    with pytest.raises(Invalid, match=r"At 'site-1', column 'bmi' has another type.*--accept bmi"):
+        warnings_of("train", frames, tmp_path)
+
+
 def test_the_way_on_fits_into_a_sealed_reason():
     for count in 1, 500:
         fault = refuse_columns([f"größe, {n}" for n in range(count)], ["ü" * 2000], "Also this.")

@@ -104,8 +104,7 @@ def refuse_differences(
     """
     unused, refused = {*map(column_key, study.unused)}, {}
     for column, flagged in differences.items():
-        untyped = "zone" if study.sites_with(column, "date") else "unit"
-        odd = flagged | dict.fromkeys(study.untyped.get(column, ()), untyped)
+        odd = flagged | study.unlike.get(column_key(column), {})
         if odd and column_key(column) not in unused and not is_accepted(column, checks.accepted):
             refused[column] = odd
     if not refused:

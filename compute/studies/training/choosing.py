@@ -30,7 +30,7 @@ from compute.studies.training.counting import RowScope, SiteTable
 from compute.studies.training.profiles import ColumnProfile, ScaledFeature
 from compute.studies.training.twins import check_twins
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import column_key, quoted
 
 ChosenFeature = tuple[ScaledFeature | CategoryFeature, Float64s] | str
 """A feature with the values at which its bins may begin, or why there is none."""
@@ -123,6 +123,8 @@ def _fit_categories(
         )
     sites = ", ".join(map(in_quotes, study.sites_with(name, "number", "date")))
     if sites and study.sites_with(name, "text"):
+        if column.distinct > CODES_MAX:  # The checks compare fewer values as codes.
+            study.unlike[column_key(name)] = dict.fromkeys(study.sites_with(name, "text"), "type")
         study.warnings.append(
             f"Column {in_quotes(name)} has only numbers or dates at {sites}, and text "
             "elsewhere. Each value is a category, so check that all sites use the same codes."
