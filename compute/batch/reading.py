@@ -43,7 +43,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables import faults
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import TablePurpose
-from p2p_aios.tables.rows import EMPTY_CODE, EMPTY_MESSAGE
+from p2p_aios.tables.rows import EMPTY_MESSAGE
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable
 from p2p_aios.tables.texts import cell_texts, is_text
 
@@ -64,7 +64,7 @@ BROKEN_LINE: Final = RowError(
 BROKEN_TEXT: Final = RowError(
     "text_malformed", "a text of this row is no Unicode, as when a cut leaves half an emoji"
 )
-EMPTY_ROW: Final = RowError(EMPTY_CODE, EMPTY_MESSAGE)
+EMPTY_ROW: Final = RowError("row_empty", EMPTY_MESSAGE)
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,7 +66,7 @@ from compute.models.registry import FAMILIES, Family, load_part, numbered_family
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables.names import quoted
-from p2p_aios.tables.rows import EMPTY_CODE, EMPTY_MESSAGE
+from p2p_aios.tables.rows import EMPTY_MESSAGE
 from p2p_aios.tables.texts import cell_texts, is_text
 from p2p_aios.tables.times import plain_times
 from p2p_aios.tables.writer import CsvWriter
@@ -439,7 +439,7 @@ def _spread(results: list[pa.Array], places: npt.NDArray[np.intp]) -> list[pa.Ar
     """Put results at their places, and add the column with the error of the rows between them."""
     is_filled = np.isin(np.arange(places[-1] + 1), places)
     order = pa.array(np.cumsum(is_filled) - 1, mask=~is_filled)
-    errors = pa.array([f"{EMPTY_CODE}: {EMPTY_MESSAGE}"] * len(order), pa.string(), mask=is_filled)
+    errors = pa.array([f"row_empty: {EMPTY_MESSAGE}"] * len(order), pa.string(), mask=is_filled)
     return [*(column.take(order) for column in results), errors]
 
 

@@ -20,9 +20,8 @@ from p2p_aios.tables.notations import matches
 
 TOTAL_COLUMNS: Final = 3
 """The word of a row of totals is in one of so many first columns."""
-EMPTY_CODE: Final = "row_empty"
 EMPTY_MESSAGE: Final = "the cells of this row are all empty, or repeat the header"
-"""The error of a row without values that keeps its place. It is a part of stored outputs."""
+"""Of `row_empty`, for a row without values that keeps its place. It is a part of stored outputs."""
 _TOTAL: Final = re.compile(r"(grand )?(totals?|totale|totaal|sum|summe|gesamt|suma|somme):?")
 
 
