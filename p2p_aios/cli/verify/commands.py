@@ -286,7 +286,7 @@ def verify_job(
 
     The node must prove the job of each part. Every cell must follow from the input and from the
     results that the workers have committed. The output of --local needs no node. That of
-    --confidential needs OUTPUT.job.key beside it; neither the key nor a row is sent.
+    a confidential job needs OUTPUT.job.key beside it; neither the key nor a row is sent.
 
     \b
     aios verify job vectors.parquet
