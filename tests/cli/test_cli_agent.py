@@ -60,6 +60,10 @@ def test_a_receipt_cannot_bring_its_own_committee(served, receipt, run):
     receipt.write_text(json.dumps(json.loads(receipt.read_text()) | own))
     checked = run("verify", "answer", "answer.json")
     assert (checked.code, "nothing proves" in checked.out) == (1, True)
+    shutil.copytree(served[0], folder := receipt.with_name("late"))
+    (folder / "proofs.cbor").write_bytes(schema.encode(late))
+    checked = run("verify", "answer", "answer.json", "--model", "late")
+    assert (checked.code, "give --checkpoint FILE" in checked.out) == (3, True)
 
 
 def test_an_answer_as_json_is_a_receipt_too(served, receipt, run):

@@ -13,6 +13,7 @@ from compute.studies.registry import KINDS
 from compute.verify.study import verify_study
 from p2p_aios import study
 from p2p_aios.cli.main import main
+from p2p_aios.errors import Invalid
 from tests.releases.packing import missing
 from tests.releases.studied.answers import serving
 from tests.releases.studied.results import RELEASES, unpacked
@@ -86,6 +87,18 @@ def test_the_commands_verify_and_predict_as_they_did(said, name):
 @pytest.mark.usefixtures("said")
 def test_a_program_verifies_a_folder():
     assert study.verify("models/regress", key_file="keys/regress").steps > 0
+
+
+@pytest.mark.parametrize("release", ["4e71361"], indirect=True)
+@pytest.mark.usefixtures("said")
+def test_a_study_that_names_its_own_validators_is_not_verified(monkeypatch):
+    """The stored chain has only one epoch, so its proofs cannot begin with a later one."""
+    monkeypatch.setattr("compute.export.record_proofs.find_anchor", lambda *_: "folder")
+    folder = "models/regress"
+    verdict = run_command(f"verify study {folder}")
+    assert (verdict["status"], verdict["said"]["differences"]) == (3, [])
+    with pytest.raises(Invalid, match=r"study_unproven.*--checkpoint"):
+        study.verify(folder)
 
 
 @pytest.mark.parametrize("release", ["4e71361"], indirect=True)

@@ -61,14 +61,11 @@ def new(
     ] = None,
     like: Annotated[
         Path | None,
-        typer.Option(
-            metavar="TABLE",
-            help="A sample of a contributor's rows, to count and compare. Default: the test rows.",
-        ),
+        typer.Option(metavar="TABLE", help="Rows of a contributor, only to count and compare."),
     ] = None,
     rows: Annotated[
         int | None,
-        typer.Option(min=1, metavar="N", help="Rows of a contributor. Default: as the sample."),
+        typer.Option(min=1, metavar="N", help="Of a site. Default: as --like or --test."),
     ] = None,
     named: Annotated[
         list[str] | None,
