@@ -37,6 +37,7 @@ from compute.answers.model_ids import (
     is_transformer,
     load_brought,
     open_claimed,
+    open_with_id,
     unknown_format,
 )
 from compute.answers.narrowings import Narrowing, describe_narrowings

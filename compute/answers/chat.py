@@ -180,6 +180,7 @@ class WritingSkill(TransformerSkill, ABC):
             raise Invalid("context_exceeded", why)
         sizes.check_tokens(prompt)
         sampling = open_sampling(arguments, asked.question.seed, self.coder, sizes.vocabulary)
+        sampling = sampling.banning(self.pretrained.suppressed_tokens)
         end, stops = min(context, start + arguments["max_tokens"]), arguments.get("stop", ())
         return GrowingAnswer(list(prompt), start, end, sampling, stops, arguments.get("logprobs"))
 

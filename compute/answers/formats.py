@@ -48,6 +48,8 @@ class ModelUse:
     """Of work that is verified. The model takes its settings and its base, if they fit."""
     renews: bool = False
     """Whether to get the newest commit of a published graph, and to mend its files."""
+    is_lenient: bool = False
+    """Whether to pass over settings as AIOS 0.15 did, to find the model of stored work."""
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)

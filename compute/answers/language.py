@@ -9,7 +9,7 @@ from compute.answers.reranking import RerankSkill
 from compute.answers.skills import ModelSkill
 from compute.export.api import TrainedModel
 from compute.models.lora.recipe import LoraRecipe
-from compute.pretrained.api import find_base, find_decoder_rule
+from compute.pretrained.api import find_base, is_embedding_decoder
 from p2p_aios.errors import require
 from p2p_aios.types.answers import Skill
 from p2p_aios.types.pretrained import PretrainedBase
@@ -36,6 +36,6 @@ def pretrained_skills(base: PretrainedBase, arithmetic: int) -> list[ModelSkill]
     skills: list[ModelSkill] = [CompleteSkill(base, arithmetic)]
     if pretrained.coder.has_template:
         skills.insert(0, ChatSkill(base, arithmetic))
-    if arithmetic > 1 and find_decoder_rule(pretrained):
+    if arithmetic > 1 and is_embedding_decoder(pretrained):
         skills.append(LastTokenSkill(base, arithmetic))
     return skills

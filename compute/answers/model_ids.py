@@ -80,7 +80,18 @@ def open_claimed(base: PretrainedBase, name: str, use: ModelUse) -> OpenedModel 
         raise unknown_format(name)
     if format in TRANSFORMER_FORMATS:
         return None
-    return find_claimed(open_in_format(format, name, use), base.id)
+    return open_with_id(format, name, use, base.id)
+
+
+def open_with_id(format: str, name: str, use: ModelUse, id: Hash) -> OpenedModel | None:
+    """Open a model as the release did that has given it this id. Raises as `open_claimed`."""
+    if model := find_claimed(open_in_format(format, name, replace(use, is_lenient=True)), id):
+        return model
+    try:
+        copy = open_in_format(format, name, use)
+    except Invalid:  # Today's release would not have answered with it.
+        return None
+    return find_claimed(copy, id)
 
 
 def find_claimed(copy: OpenedModel, id: Hash) -> OpenedModel | None:

@@ -26,8 +26,11 @@ from compute.pretrained.config import (
     write_config,
 )
 from compute.pretrained.embedding import (
+    check_sentence_files,
     embedding_rule,
-    find_decoder_rule,
+    find_sentence_settings,
+    ignores_case,
+    is_embedding_decoder,
     read_modules,
     read_processing,
     read_sentence_settings,
@@ -37,10 +40,13 @@ from compute.pretrained.gguf.names import is_gguf_name
 from compute.pretrained.hashes import FileHasher
 from compute.pretrained.heads import (
     CROSS_ENCODER,
+    check_old_length,
     class_named_in,
     has_one_output,
     scores_by_sigmoid,
 )
+from compute.pretrained.known_settings import TOKENIZER_CONFIG as TOKENIZER_KEYS
+from compute.pretrained.known_settings import unfollowed
 from compute.pretrained.model import CheckModel, FindFile, Pretrained, watching_loads
 from compute.pretrained.pairs import EncodedPair
 from compute.pretrained.room import check_memory, memory_bytes
@@ -54,6 +60,7 @@ from compute.pretrained.uses import (
     check_decoder,
     check_encoder,
     check_learns_texts,
+    check_settings,
     check_trainable,
     check_use,
 )

@@ -59,7 +59,7 @@ def accept_bases(allowed: AllowedBases, on_progress: OnStep = quietly) -> Accept
     """Open the models that an operator names. Raises as `open_pretrained`."""
     opened = [open_base(name, on_progress) for name in allowed.models]
     ids = {one.base.id for one in opened}
-    former = sorted({one.former.base.id for one in opened} - ids)
+    former = sorted({reading.base.id for one in opened for reading in one.readings} - ids)
     ids.update(former[: max(0, BASES_MAX - len(ids))])
     owners = allowed.owners
     return AcceptedBases(tuple(sorted(ids)), owners, allowed.parameters_max if owners else 0)
@@ -68,7 +68,7 @@ def accept_bases(allowed: AllowedBases, on_progress: OnStep = quietly) -> Accept
 def named_bases(ids: Iterable[bytes]) -> tuple[PretrainedBase, ...]:
     """Those of these models that this process has opened by a name of Hugging Face."""
     # Without the lock, which a download may hold for minutes.
-    bases = [own.base for one in _BY_NAME.copy().values() for own in (one, one.former)]
+    bases = [reading.base for one in _BY_NAME.copy().values() for reading in one.readings]
     named: dict[bytes, PretrainedBase] = {base.id: base for base in bases if base.name}
     return tuple(named[id] for id in sorted(ids) if id in named)
 

@@ -33,6 +33,7 @@ IMAGE_FAMILIES: Final = ("vit", "dinov2")
 DECODER_FAMILIES: Final = tuple(BY_MODEL_TYPE)
 FAMILIES: Final = ("bert", "distilbert", *ENCODER_VARIANTS, *DECODER_FAMILIES, *IMAGE_FAMILIES)
 PREPROCESSOR: Final = "preprocessor_config.json"
+GENERATION_CONFIG: Final = "generation_config.json"
 _DEFAULTS: Final[Mapping[str, Mapping[str, int]]] = {
     "roberta": {"vocab_size": 50265},
     "mpnet": {"vocab_size": 30527},
@@ -94,6 +95,14 @@ def read_preprocessor(path: ModelFile, sizes: ImageArchitecture) -> ImageArchite
     usual = None if str(kind).startswith("Bit") or (kind is None and sizes.is_dinov2) else 0.5
     mean, deviation = (_colour(config, key, usual) for key in ("image_mean", "image_std"))
     return replace(sizes, mean=mean, deviation=deviation)
+
+
+def read_suppressed(tokens: object) -> tuple[int, ...]:
+    """Read `suppress_tokens`. As in transformers, what is no token of the model has no effect."""
+    numbers = tokens if isinstance(tokens, list) else []
+    return tuple(
+        sorted({token for token in numbers if type(token) is int and 0 <= token < 1 << 31})
+    )
 
 
 def write_config(sizes: Architecture) -> dict[str, Any]:

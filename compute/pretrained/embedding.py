@@ -7,14 +7,23 @@ from pathlib import Path
 from typing import Any, Final
 
 from compute.exact.transformer.architecture import unsupported
+from compute.pretrained import known_settings
 from compute.pretrained.config import malformed, read_document, read_settings
-from compute.pretrained.heads import is_sigmoid, read_length
+from compute.pretrained.heads import CROSS_ENCODER, is_sigmoid, read_length
 from compute.pretrained.model import FindFile, Pretrained
+from compute.pretrained.text import TextCoder
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.pretrained import EmbeddingRule, Pooling
 
 _FOLDER: Final = re.compile(r"\w[\w.-]{0,100}", re.ASCII)
 _MODULES: Final = ["Transformer", "Pooling", "Normalize"]
+_SENTENCE_CONFIGS: Final = [
+    f"sentence_{name}_config.json"
+    for name in ("bert", "roberta", "distilbert", "camembert", "albert", "xlm-roberta", "xlnet")
+]
+"""sentence-transformers takes the first that has settings."""
+_OLD_NORMALIZE: Final = "sentence_transformers.models.Normalize"
+"""Under this name, the module has saved no settings."""
 _POOLINGS: Final = {
     "mean": Pooling.MEAN,
     "cls": Pooling.CLS,
@@ -37,12 +46,16 @@ _USUAL: Final[dict[str, tuple[object, ...]]] = {
 
 
 def embedding_rule(
-    pretrained: Pretrained, renew: bool = False, stated: EmbeddingRule | None = None
+    pretrained: Pretrained,
+    renew: bool = False,
+    stated: EmbeddingRule | None = None,
+    is_lenient: bool = False,
 ) -> EmbeddingRule:
     """An encoder without modules.json gets what that library gives it: the mean, not normalised.
 
-    stated: the rule of a receipt, job or folder that is being checked. It also counts if it only
-    ignores `processing_kwargs`, as release 0.13.0 did.
+    stated: the rule of a receipt, job or folder that is being checked. It also counts if an
+    earlier release has read it from these files, and has passed over some of their settings.
+    is_lenient: read a modules.json as AIOS 0.15 did.
 
     Raises Invalid(`pretrained_misfit`), and as `open_pretrained`.
     """
@@ -52,7 +65,8 @@ def embedding_rule(
         if (listing := fetch("modules.json")) is None:
             if is_decoder:
                 raise Invalid("pretrained_misfit", _NO_ENCODER)
-            return EmbeddingRule(Pooling.MEAN, _read_length(pretrained, fetch, {}), False)
+            rule = EmbeddingRule(Pooling.MEAN, _read_length(pretrained, fetch, {}), False)
+            return rule if rule == stated else _with_length(rule, pretrained, fetch, {})
         pooling, normalizes = read_modules(listing, fetch)
         if is_decoder and pooling is not Pooling.LAST:
             raise Invalid("pretrained_misfit", _NO_ENCODER)
@@ -61,25 +75,40 @@ def embedding_rule(
         settings = read_sentence_settings(fetch)
         _check_case(pretrained, settings)
         rule = EmbeddingRule(pooling, _read_length(pretrained, fetch, settings), normalizes)
-        if rule == stated or (length := read_processing(settings)) is None:
+        if rule != stated and (length := read_processing(settings)):
+            rule = replace(rule, tokens=min(length, pretrained.architecture.context))
+        if rule == stated or is_lenient:
             return rule
-        return replace(rule, tokens=min(length, pretrained.architecture.context))
+        check_sentence_files(fetch)
+        _check_case(pretrained, settings := find_sentence_settings(fetch))
+        return _with_length(rule, pretrained, fetch, settings)
 
 
-def find_decoder_rule(pretrained: Pretrained) -> EmbeddingRule | None:
-    """Find how a decoder embeds, if it does. For one that only writes, the hub is not asked."""
+def _with_length(
+    rule: EmbeddingRule, pretrained: Pretrained, fetch: FindFile, settings: dict[str, Any]
+) -> EmbeddingRule:
+    tokenizer = read_settings(fetch("tokenizer_config.json"))
+    tokenizer.setdefault("model_max_length", tokenizer.get("max_len"))
+    length = read_processing(settings) or settings.get("max_seq_length")
+    return replace(rule, tokens=read_length(tokenizer, pretrained.architecture.context, length))
+
+
+def is_embedding_decoder(pretrained: Pretrained) -> bool:
+    """Find whether a decoder embeds, as all releases do. For one that only writes, the hub is not
+    asked."""
     if pretrained.architecture.is_decoder and not pretrained.architecture.is_gguf:
         with suppress(Invalid, Unavailable):
             if (pretrained.folder / "modules.json").is_file():
-                return embedding_rule(pretrained)
-    return None
+                embedding_rule(pretrained, is_lenient=True)
+                return True
+    return False
 
 
-def check_cross_encoder(pretrained: Pretrained) -> None:
+def check_cross_encoder(pretrained: Pretrained, is_lenient: bool = False) -> None:
     """Newer versions save settings in files that the model's id does not cover, so that no receipt
     could name them. They must change no score.
 
-    Raises as `open_pretrained`.
+    is_lenient: as in `check_use`. Raises as `open_pretrained`.
     """
     head = pretrained.read_head()
     with pretrained.further_files() as fetch:
@@ -87,8 +116,12 @@ def check_cross_encoder(pretrained: Pretrained) -> None:
             return
         if (kinds := _list_modules(listing)[0]) != _MODULES[:1]:
             raise unsupported(f"its modules are {', '.join(kinds)[:120]}, not only Transformer")
-        whole = read_settings(fetch("config_sentence_transformers.json"))
-        settings = read_settings(fetch("sentence_bert_config.json"))
+        whole = read_settings(fetch(CROSS_ENCODER))
+        if is_lenient:
+            settings = read_settings(fetch(_SENTENCE_CONFIGS[0]))
+        else:
+            check_sentence_files(fetch)
+            settings = find_sentence_settings(fetch)
         _check_prompts(whole)
         _check_case(pretrained, settings)
         activation = whole.get("activation_fn")
@@ -119,11 +152,54 @@ def read_sentence_settings(fetch: FindFile) -> dict[str, Any]:
 
     Raises as `read_modules`.
     """
-    whole = read_settings(fetch("config_sentence_transformers.json"))
+    whole = read_settings(fetch(CROSS_ENCODER))
     if whole.get("truncate_dim"):
         raise unsupported("it shortens its vectors (truncate_dim)")
     _check_prompts(whole)
-    return read_settings(fetch("sentence_bert_config.json"))
+    return read_settings(fetch(_SENTENCE_CONFIGS[0]))
+
+
+def find_sentence_settings(fetch: FindFile) -> dict[str, Any]:
+    """Read sentence_bert_config.json under any of its names, and refuse what is not followed.
+
+    A length among the arguments of the tokenizer becomes `max_seq_length`, which it overrules.
+    Raises as `read_modules`.
+    """
+    for name in _SENTENCE_CONFIGS:
+        if settings := read_settings(fetch(name)):
+            break
+    known_settings.SENTENCE_CONFIG.check(settings, name)
+    arguments = settings.get("tokenizer_args", settings.get("processor_kwargs")) or {}
+    length = arguments.get("model_max_length") or settings.get("max_seq_length")
+    return settings | {"max_seq_length": length}
+
+
+def check_sentence_files(fetch: FindFile) -> None:
+    """Refuse what is not followed in the modules and in config_sentence_transformers.json.
+
+    Raises as `read_modules`.
+    """
+    known_settings.SENTENCE_MODEL.check(whole := read_settings(fetch(CROSS_ENCODER)), CROSS_ENCODER)
+    _check_prompts(whole)
+    if (listing := fetch("modules.json")) is None:
+        return
+    for kind, folder, module in zip(*_list_modules(listing), read_document(listing), strict=True):
+        known_settings.MODULE.check(module, "modules.json")
+        if not _FOLDER.fullmatch(folder) or module.get("type") == _OLD_NORMALIZE:
+            continue
+        name = f"{folder}/config.json"
+        if kind == "Normalize":
+            known_settings.NORMALIZE.check(read_settings(fetch(name)), name)
+        elif kind == "Pooling":
+            is_last = _name_pooling(settings := read_settings(fetch(name))) == "lasttoken"
+            keys = known_settings.LAST_TOKEN_POOLING if is_last else known_settings.POOLING
+            keys.check(settings, name)
+
+
+def ignores_case(coder: TextCoder) -> bool:
+    """Tell whether capital and small letters give the same tokens."""
+    (upper, lower), _ = coder.encode_texts(["The A", "the a"], 16)
+    return upper == lower
 
 
 def _check_prompts(whole: dict[str, Any]) -> None:
@@ -133,7 +209,7 @@ def _check_prompts(whole: dict[str, Any]) -> None:
 
 
 def _check_case(pretrained: Pretrained, settings: dict[str, Any]) -> None:
-    if settings.get("do_lower_case") and not _ignores_case(pretrained):
+    if settings.get("do_lower_case") and not ignores_case(pretrained.coder):
         raise unsupported("it has do_lower_case, but its tokenizer keeps capitals")
 
 
@@ -162,12 +238,14 @@ def _list_modules(path: Path) -> tuple[list[str], list[str]]:
     return kinds, [str(own.get("path", "")) for own in modules]
 
 
-def _read_pooling(path: Path) -> Pooling:
-    settings = read_settings(path)
+def _name_pooling(settings: dict[str, Any]) -> str:
     old = [mode[1] for key, on in settings.items() if on and (mode := _OLD_MODE.fullmatch(key))]
     given = settings.get("pooling_mode", old or "mean")
-    name = " and ".join(map(str, given)) if isinstance(given, list) else str(given)
-    if name not in _POOLINGS:
+    return " and ".join(map(str, given)) if isinstance(given, list) else str(given)
+
+
+def _read_pooling(path: Path) -> Pooling:
+    if (name := _name_pooling(read_settings(path))) not in _POOLINGS:
         raise unsupported(f"its pooling is {name[:60]}, not {' or '.join(_POOLINGS)}")
     return _POOLINGS[name]
 
@@ -175,8 +253,3 @@ def _read_pooling(path: Path) -> Pooling:
 def _read_length(pretrained: Pretrained, fetch: FindFile, settings: dict[str, Any]) -> int:
     tokenizer, most = read_settings(fetch("tokenizer_config.json")), pretrained.architecture.context
     return read_length(tokenizer, most, settings.get("max_seq_length"))
-
-
-def _ignores_case(pretrained: Pretrained) -> bool:
-    (upper, lower), _ = pretrained.coder.encode_texts(["The A", "the a"], 16)
-    return upper == lower

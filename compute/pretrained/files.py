@@ -16,11 +16,13 @@ from compute.exact.transformer.image_architecture import ImageArchitecture
 from compute.pretrained.alternatives import instead_of_architecture, nearest_to, suggesting
 from compute.pretrained.config import (
     FAMILIES,
+    GENERATION_CONFIG,
     PREPROCESSOR,
     malformed,
     read_config,
     read_preprocessor,
     read_settings,
+    read_suppressed,
     read_text,
 )
 from compute.pretrained.gguf.header import shown
@@ -57,7 +59,7 @@ _OPTIONAL: Final = (
     "tokenizer_config.json",
     "special_tokens_map.json",
     TEMPLATE,
-    "generation_config.json",
+    GENERATION_CONFIG,
 )
 _WEIGHTS: Final = "model.safetensors"
 _INDEX: Final = "model.safetensors.index.json"
@@ -155,7 +157,7 @@ def _download(
         check_memory(size)
         snapshot.check_disk(files)
         if not outline.takes_images and outline.architecture.is_decoder:
-            snapshot.fetch("modules.json")  # for `find_decoder_rule`
+            snapshot.fetch("modules.json")  # for `is_embedding_decoder`
     pretrained = _add_weights(outline, files, snapshot.fetch, hasher)
     snapshot.remember(pretrained.hashes)
     return pretrained
@@ -187,9 +189,13 @@ def _read(folder: Path, fetch: FindFile, parameters_max: int | None) -> Pretrain
                     coder, added[ADDED_TOKENS] = fuller, path
         is_same = coder.is_as_first and not added
         first = None if is_same else TextCoder(files, architecture.vocabulary, version=1)
-    return Pretrained(
-        folder, None, architecture, _hash_files(files | added), coder, first_coder=first
-    )
+    hashes = _hash_files(files | added)
+    model = Pretrained(folder, None, architecture, hashes, coder, first_coder=first)
+    if not architecture.is_decoder:
+        return model
+    # Without a file of their own, transformers takes these settings from config.json.
+    writing = read_settings(files.get(GENERATION_CONFIG, config))
+    return replace(model, suppressed_tokens=read_suppressed(writing.get("suppress_tokens")))
 
 
 def _fetch_added(

@@ -122,6 +122,16 @@ def read_length(tokenizer: Settings, context: int, max_seq_length: Any = None) -
     raise malformed("max_seq_length and model_max_length must be numbers above 1")
 
 
+def check_old_length(tokenizer: Settings, tokens: int) -> None:
+    """Refuse an older `max_len` that cuts texts earlier. Raises as `read_head`."""
+    length = tokenizer.get("max_len")
+    if "model_max_length" not in tokenizer and type(length) is int and length < tokens:
+        raise unsupported(
+            "it cuts texts by max_len in tokenizer_config.json; rename that to model_max_length "
+            "in a copy of the model's folder"
+        )
+
+
 def _read_classes(config: Settings) -> tuple[str, ...]:
     names = config.get("id2label")
     count = len(names) if isinstance(names, dict) else config.get("num_labels", 2)

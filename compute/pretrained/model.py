@@ -133,19 +133,33 @@ class Pretrained:
     format: WeightFormat = field(default=SafetensorsFormat(), repr=False)
     gguf_type: str = ""
     """What has chosen its files among those of the repository, such as Q4_K_M."""
+    suppressed_tokens: tuple[int, ...] = ()
+    """Those of `suppress_tokens`, which it never chooses."""
+    tokenizer_keys: tuple[str, ...] = field(default=(), repr=False)
+    """The keys `tokenizer.ggml.…` of a GGUF file, without that beginning."""
+
+    @cached_property
+    def unsuppressed(self) -> "Pretrained":
+        """The model as AIOS 0.15 reads it. If that ignores `suppress_tokens`, it has another id."""
+        return replace(self, suppressed_tokens=()) if self.suppressed_tokens else self
 
     @cached_property
     def former(self) -> "Pretrained":
         """The model as AIOS 0.13 reads it. If that ignores a setting, it has another id."""
         if self.first_coder is None:
-            return self
+            return self.unsuppressed
         added = (TOOL_TEMPLATE, CROSS_ENCODER, ADDED_TOKENS)
         hashes = {name: digest for name, digest in self.hashes.items() if name not in added}
-        return replace(self, hashes=hashes, coder=self.first_coder, first_coder=None)
+        return replace(self.unsuppressed, hashes=hashes, coder=self.first_coder, first_coder=None)
+
+    @property
+    def readings(self) -> list["Pretrained"]:
+        """This model, and then its files as earlier releases read them, each with its own id."""
+        return [*dict.fromkeys((self, self.unsuppressed, self.former))]
 
     def with_id(self, id: bytes) -> "Pretrained | None":
         """The reading of these files that has this id, if there is one."""
-        return next((own for own in (self, self.former) if own.id == id.hex()), None)
+        return next((reading for reading in self.readings if reading.id == id.hex()), None)
 
     @property
     def takes_images(self) -> bool:
@@ -168,6 +182,8 @@ class Pretrained:
         listing = "".join(f"{digest}  {listed(name)}\n" for name, digest in self.hashes.items())
         if self.first_coder is not None:
             listing += "settings 2\n"
+        if self.suppressed_tokens:
+            listing += "suppress_tokens\n"
         return hashlib.sha256(listing.encode()).hexdigest()
 
     @property

@@ -270,7 +270,7 @@ def recompute_pretrained(
     if not is_transformer(base):
         return _recompute_file(verification, receipt, base, folder, on_progress)
     check_pretrained(base, may_be_gguf=True)
-    check = partial(check_use, stated=receipt.claim.embedding)
+    check = partial(check_use, stated=receipt.claim.embedding, is_lenient=True)
     if folder is not None:
         pretrained = open_base(os.path.abspath(folder), on_progress)
     elif not base.name:

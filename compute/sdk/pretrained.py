@@ -30,6 +30,7 @@ from compute.pretrained.api import (
     Thinking,
     check_decoder,
     check_encoder,
+    check_settings,
     check_use,
     embedding_rule,
     find_base,
@@ -217,19 +218,20 @@ class Assistant:
         asked = thinking if coder.thought_marks else None
         prompt = coder.encode_chat(messages, asked)
         thought = begin_thought(coder, prompt, asked)
-        chosen = self._speculator.generate(prompt, sampling, self._cache, tokens_max, thought)
+        allowed = sampling.banning(self.pretrained.suppressed_tokens)
+        chosen = self._speculator.generate(prompt, allowed, self._cache, tokens_max, thought)
         with self._guarding():
             return self._read(prompt, sampling, asked, chosen, on_text, on_thought)
 
     def check(self, messages: Sequence[ChatMessage], answer: ChatAnswer) -> bool:
         """Whether all of this answer is what the model says to these messages. It takes one pass.
 
-        The first answer of another version, or of the former id, loads the model a second time.
+        The first answer of another version, or of a former id, loads the model a second time.
         Raises as `answer`, for the messages.
         """
         versions = self.pretrained.oldest_arithmetic, self.pretrained.arithmetic
-        former = self.pretrained.former
-        base = former if answer.model == former.id else self.pretrained
+        readings = {reading.id: reading for reading in self.pretrained.readings}
+        base = readings.get(answer.model, self.pretrained)
         wanted = base.id, answer.arithmetic
         is_other = wanted != (self._id, self._arithmetic) and answer.arithmetic in versions
         if is_other and self._id == self.pretrained.id:
@@ -239,9 +241,10 @@ class Assistant:
         coder, tokens = self.pretrained.coder, answer.tokens
         prompt = coder.encode_chat(messages, answer.thinking)
         thought = begin_thought(coder, prompt, answer.thinking)
+        allowed = answer.sampling.banning(self.pretrained.suppressed_tokens)
         with self._guarding():
             try:
-                chosen = repeat(self._decoder, prompt, tokens, answer.sampling, thought)
+                chosen = repeat(self._decoder, prompt, tokens, allowed, thought)
             except Invalid:
                 return False
         return answer == self._read(prompt, answer.sampling, answer.thinking, chosen)
@@ -398,9 +401,10 @@ def describe_pretrained(pretrained: Pretrained, warn: Callable[[str], None]) -> 
     }
     for note in pretrained.notes:
         warn(note)
-    if pretrained.former is not pretrained:
-        fields["former_id"] = pretrained.former.id
+    if earlier := pretrained.readings[1:]:
+        fields["former_id"] = earlier[0].id
     try:
+        check_settings(pretrained)
         if not pretrained.takes_images:
             fields |= _describe_skill(pretrained)
     except (Invalid, Unavailable) as fault:

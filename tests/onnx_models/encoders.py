@@ -18,7 +18,7 @@ SCORES = """(int64[N,T] input_ids, int64[N,T] token_type_ids) => (float[N,1] log
 RERANKER = {"architectures": ["NewForSequenceClassification"], "id2label": {"0": "LABEL_0"}}
 
 
-def write_encoder(folder, graph=STATES, pooling=None, more=(), **documents):
+def write_encoder(folder, graph=STATES, pooling="mean_tokens", more=(), **documents):
     """pooling, more: the mode and the further modules of sentence-transformers."""
     (folder := Path(folder) / "onnx").mkdir(parents=True, exist_ok=True)
     model = onnx.parser.parse_model(f'<ir_version: 9, opset_import: ["": 20]> encoder {graph}')
@@ -27,17 +27,22 @@ def write_encoder(folder, graph=STATES, pooling=None, more=(), **documents):
     write_tokenizer(folder := folder.parent)
     documents = {"config": {"model_type": "new", "max_position_embeddings": 8}} | documents
     if pooling:
-        kinds = enumerate(["Transformer", "Pooling", *more])
-        documents["modules"] = [{"type": it, "path": f"{n}_{it}" if n else ""} for n, it in kinds]
-        documents["1_Pooling/config"] = {f"pooling_mode_{pooling}": True}
-        (folder / "1_Pooling").mkdir(exist_ok=True)
+        write_modules(folder, pooling, more)
     for name, content in documents.items():
         (folder / f"{name}.json").write_text(json.dumps(content))
     return str(folder)
 
 
+def write_modules(folder, pooling, more=()):
+    kinds = enumerate(["Transformer", "Pooling", *more])
+    modules = [{"type": it, "path": f"{n}_{it}" if n else ""} for n, it in kinds]
+    Path(folder, "modules.json").write_text(json.dumps(modules))
+    Path(folder, "1_Pooling").mkdir(exist_ok=True)
+    Path(folder, "1_Pooling/config.json").write_text(json.dumps({f"pooling_mode_{pooling}": True}))
+
+
 def write_reranker(folder, **config):
-    return write_encoder(folder, SCORES, config=RERANKER | {"n_positions": 8} | config)
+    return write_encoder(folder, SCORES, None, config=RERANKER | {"n_positions": 8} | config)
 
 
 def write_tokenizer(folder):

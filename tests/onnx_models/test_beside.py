@@ -1,4 +1,4 @@
-"""What the files beside a graph ask for is followed, or named in a note."""
+"""What the files beside a graph ask for is followed, or refused."""
 
 import json
 
@@ -9,6 +9,9 @@ from tokenizers import Tokenizer, models, pre_tokenizers
 
 from compute.answers.api import ModelUse, open_model
 from compute.answers.skills import TOKENS
+from compute.batch.api import choose_model
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import Skill
 from tests.onnx_models.applying import here as here
 from tests.onnx_models.applying import predict, save, table
 
@@ -104,20 +107,51 @@ def test_sentence_transformers_may_ask_for_small_letters():
         ({"tokenizer_config": {"do_lower_case": True}}, "'do_lower_case' of tokenizer_config"),
         ({"truncation": {"max_length": 9, "strategy": "only_first"}}, "'truncation.strategy'"),
         ({"added_tokens": {"dog": 5}}, "added_tokens.json"),
-        ({"modules": []}, "the pooling of modules.json"),
-        ({"config_sentence_transformers": {"default_prompt_name": "query"}}, "default_prompt_name"),
-        ({"config": {"sentence_transformers": {"activation_fn": "torch.nn.Sigmoid"}}}, "config"),
+        ({"tokenizer_config": {"max_len": 2}}, "rename that to model_max_length"),
+        ({"sentence_distilbert_config": {"max_seq_length": 2}}, "cuts texts at 2 tokens"),
+        ({"sentence_roberta_config": {"do_lower_case": True}}, "small letters"),
+        ({"sentence_bert_config": {"config_args": {"n_layers": 1}}}, "'config_args.n_layers'"),
+        (
+            {"config_sentence_transformers": {"default_prompt_name": "q", "prompts": {"q": "q: "}}},
+            "default_prompt_name",
+        ),
     ],
 )
-def test_what_a_model_of_texts_does_not_follow_gets_a_note(documents, words):
+def test_what_a_model_of_texts_does_not_follow_is_refused(documents, words):
+    save_texts(MASKED)
+    stored = choose_model("predict", "model.onnx").spec
+    save_texts(MASKED, **documents)
+    with pytest.raises(Invalid, match=words):
+        choose_model("predict", "model.onnx")
+    assert open_model("model.onnx", ModelUse(Skill.CLASSIFY, recorded=stored)).cids == stored.blobs
+
+
+def test_a_tokenizer_that_ignores_do_lower_case_in_transformers_keeps_capitals():
+    settings = {"do_lower_case": True, "tokenizer_class": "PreTrainedTokenizerFast"}
+    save_texts(MASKED, tokenizer_config=settings)
+    peer = pytest.importorskip("transformers").PreTrainedTokenizerFast.from_pretrained(".")
+    assert feed("A cat") == peer("A cat")["input_ids"] == [0, 3]
+
+
+@pytest.mark.parametrize(
+    ("documents", "words"),
+    [
+        ({"modules": []}, "`embed` also takes the pooling"),
+        ({"config": {"sentence_transformers": {"activation_fn": "torch.nn.Sigmoid"}}}, "`rerank`"),
+    ],
+)
+def test_the_plain_outputs_of_an_encoder_name_its_task(documents, words):
     save_texts(MASKED, **documents)
     predict(table("text", "a cat"), notes=(notes := []))
     assert [words in note for note in notes] == [True]
 
 
-def test_padding_that_no_file_names_gets_a_note():
+def test_padding_that_no_file_names_is_refused():
     save_texts(BARE.replace("T]", "3]"))
-    assert (feed("a"), "gets the token 0" in notes_of()) == ([2, 0, 0], True)
+    with pytest.raises(Invalid, match="set pad_token_id"):
+        feed("a")
+    save_texts(BARE.replace("T]", "3]"), config={"pad_token_id": 0})
+    assert feed("a") == [2, 0, 0]
 
 
 def test_the_colours_of_timm_are_followed():
@@ -139,7 +173,8 @@ def test_the_colours_of_timm_are_followed():
     ],
     ids=json.dumps,
 )
-def test_other_keys_of_the_preprocessor_get_a_note(settings):
+def test_other_keys_of_the_preprocessor_are_refused(settings):
     save(MEANS, preprocessor_config={"size": 8, "do_pad": False, **settings})
     keys = ", ".join(repr(key) for key in settings if key != "image_processor_type")
-    assert f"does not follow {keys} of preprocessor_config.json" in notes_of()
+    with pytest.raises(Invalid, match=f"does not follow {keys} of preprocessor_config.json"):
+        choose_model("predict", "model.onnx")

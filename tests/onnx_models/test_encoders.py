@@ -13,7 +13,7 @@ import pytest
 from huggingface_hub import constants
 from PIL import Image
 
-from compute.answers.api import Engine, ModelUse, open_model
+from compute.answers.api import Engine, ModelUse, claimed_base, open_claimed, open_model
 from compute.answers.skills import TOKENS, canonical
 from compute.batch.api import ReadingOptions, choose_model, read_blocks, write_blocks
 from compute.batch.calculating import answer_rows, open_engine
@@ -24,9 +24,10 @@ from compute.formats.onnx.encoders import trials
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.answers import ModelQuestion, Skill
+from p2p_aios.types.pretrained import Pooling
 from tests.cli.conftest import home as home
 from tests.cli.conftest import run as run
-from tests.compute.pretrained.test_hub import NAME
+from tests.compute.pretrained.test_hub import NAME, Hub
 from tests.compute.pretrained.test_hub import hub as hub
 from tests.onnx_models.applying import WIDE, save, table
 from tests.onnx_models.applying import aios as aios
@@ -40,6 +41,7 @@ from tests.onnx_models.encoders import (
     states_of,
     tokens_of,
     write_encoder,
+    write_modules,
     write_reranker,
     write_tokenizer,
 )
@@ -92,17 +94,55 @@ def test_it_pools_as_its_files_say_and_never_its_padding(mode, pool, length):
 
 
 @pytest.mark.parametrize(
-    ("named", "words", "pool"),
-    [
-        ("NewModel", "mean of all tokens", lambda x: x.mean(0)),
-        ("NewForCausalLM", "last token", lambda x: x[-1]),
-    ],
+    ("named", "mode"), [("NewModel", "mean_tokens"), ("NewForCausalLM", "lasttoken")]
 )
-def test_the_user_is_told_of_a_default(named, words, pool):
-    write_encoder("m", config={"architectures": [named], "n_positions": 8})
-    out = run_task("m/onnx/model.onnx")
-    assert f"{words}, not normalised" in out["notes"]
-    np.testing.assert_allclose(out["embedding"][0], pool(states_of(TEXTS[0])), atol=1e-6)
+def test_no_pooling_is_guessed_but_stored_work_keeps_its_guess(named, mode):
+    config = {"architectures": [named], "n_positions": 8}
+    write_encoder("bare", pooling=None, config=config)
+    with pytest.raises(Invalid, match=r"how it pools.*modules\.json and 1_Pooling"):
+        choose_model("embed", "bare")
+    guessed = fit(write_encoder("stated", pooling=mode, config=config)).spec
+    assert open_model("bare", ModelUse(Skill.EMBED, recorded=guessed)).cids == guessed.blobs
+    stored, plain = (open_model(name, ModelUse()) for name in ("stated", "bare"))
+    assert [it.skill for it in plain.list_skills()] == [Skill.DECIDE]
+    for model in (stored, plain):
+        assert open_claimed(claimed_base(model), "bare", ModelUse()).cids == model.cids
+
+
+@pytest.mark.parametrize("kind", ["dinov2", "swin"])
+def test_the_first_token_of_an_image_counts_only_if_it_is_a_class_token(kind):
+    graph = """(float[1,3,2,2] pixel_values) => (float[1,3,4] last_hidden_state)
+        <int64[3] shape = {1, 3, 4}> { last_hidden_state = Reshape(pixel_values, shape) }"""
+    save(graph, "m/model.onnx", preprocessor_config={"size": 2}, config={"model_type": kind})
+    if kind == "swin":
+        with pytest.raises(Invalid, match="image_embeds"):
+            choose_model("embed", "m")
+    else:
+        assert choose_model("embed", "m").model.document.encoder.pooling is Pooling.CLS
+
+
+def test_a_conversion_pools_as_the_original_of_its_name(hub, monkeypatch):
+    def publish(original):
+        config = {"model_type": "new", "n_positions": 8, "_name_or_path": original}
+        hub.folder = Path(write_encoder("graphs", pooling=None, config=config))
+
+    def answer(method, path, headers):
+        server = makers if "makers/tiny" in path else hub
+        return Hub.answer(server, method, path.replace("makers/tiny", NAME), headers)
+
+    settings = {"sentence_bert_config": {"max_seq_length": 4}}
+    makers = Hub(Path(write_encoder("original", pooling="max_tokens", **settings)))
+    monkeypatch.setattr(hub, "answer", answer)
+    publish("makers/tiny")
+    out = run_task(NAME)
+    np.testing.assert_allclose(out["embedding"][0], states_of("a cat").max(0), atol=1e-6)
+    begun = fit(NAME).model.find_former()
+    assert begun.settings == fit(write_encoder("mean", config={"n_positions": 8})).model.settings
+    assert begun.document.encoder.pooling is Pooling.MEAN
+    hub.commit = "d" * 40
+    publish("makers/base")
+    with pytest.raises(Invalid, match="how it pools"):
+        choose_model("embed", f"{NAME}@{hub.commit}")
 
 
 def test_a_finished_embedding_has_the_modules_in_it():
@@ -192,7 +232,7 @@ def test_a_batch_file_of_openai_counts_its_tokens():
         (
             "embed",
             STATES.replace("T] input_ids, int64[N,T] attention_mask", "8] input_ids"),
-            {},
+            {"config": {"pad_token_id": 0}},
             "its padding",
         ),
         ("embed", STATES, {"pooling": "mean_tokens", "more": ["Dense"]}, "Pooling, Dense"),
@@ -231,7 +271,7 @@ def test_an_agent_keeps_what_it_gave_before():
     model = open_model(write_encoder("m"), ModelUse())
     assert [it.skill for it in model.list_skills()] == [Skill.DECIDE, Skill.EMBED]
     former, plain = model.find_former(), choose_model("predict", "m").model
-    assert (former.version, former.cids, former.notes) == (1, plain.cids, ())
+    assert (former.version, former.cids, former.notes) == (1, plain.cids, plain.notes)
     dense = open_model(write_encoder("dense", STATES, "mean_tokens", ["Dense"]), ModelUse())
     assert [it.skill for it in dense.list_skills()] == [Skill.DECIDE]
     assert "Pooling, Dense" in dense.notes[-1]
@@ -276,7 +316,7 @@ def test_an_encoder_without_a_graph_is_told_to_export_one(hub):
 
 def test_the_graph_of_a_chat_model_is_not_downloaded(hub):
     config = {"model_type": "new", "architectures": ["NewForCausalLM"]}
-    hub.folder = Path(write_encoder("graphs", config=config))
+    hub.folder = Path(write_encoder("graphs", pooling=None, config=config))
     with pytest.raises(Invalid, match="pretrained_unsupported"):
         open_model(NAME, ModelUse())
     assert not any(path.endswith(".onnx") for _, path, _ in hub.requests)
@@ -293,6 +333,7 @@ def test_modernbert_embeds_without_its_head_and_within_the_limits_of_a_row(monke
     model, ids = transformers.ModernBertForMaskedLM(config).eval(), torch.tensor([[1, 4, 5, 2]])
     model.save_pretrained("m")
     write_tokenizer("m")
+    write_modules("m", "mean_tokens")
     outer, names = torch.nn.ModuleList([model]).eval(), ["input_ids", "attention_mask"]
     outer.forward = lambda ids, mask: model(ids, mask).logits
     with warnings.catch_warnings(action="ignore"):

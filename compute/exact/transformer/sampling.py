@@ -6,8 +6,8 @@ temperature, `top_p` comes after it: receipts depend on that.
 """
 
 import hashlib
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, fields
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, fields, replace
 from itertools import chain
 from typing import Final, Protocol
 
@@ -82,6 +82,11 @@ class TokenSampling:
         """The settings that differ from their defaults, of those that version 5 of answers adds."""
         values = {name: getattr(self, name) for name in _ADDED_DEFAULTS}
         return {name: value for name, value in values.items() if value != _ADDED_DEFAULTS[name]}
+
+    def banning(self, tokens: Iterable[int]) -> "TokenSampling":
+        """The same sampling, which never chooses one of these tokens."""
+        bans = ((token, -np.inf) for token in tokens)
+        return replace(self, logit_bias=(*self.logit_bias, *bans))
 
     def adjust(self, logits: Float64s, tokens: Tokens | Int64s) -> Float64s:
         """The logits after these tokens, with the bias and the penalties.

@@ -149,7 +149,7 @@ def make_lora(features: FeaturesDocument, _: Sequence[int], wishes: TaskWishes) 
     """
     feature = require(tokens_of(features), "these features have tokens")
     pretrained = find_base(feature.base)
-    check_trainable(pretrained)
+    check_trainable(pretrained, is_lenient=True)  # A stored study is planned again in its check.
     sizes, (outputs, objective) = pretrained.architecture, outputs_of(features)
     usual_layers, usual_rank = DECODER_LORA if sizes.is_decoder else ENCODER_LORA
     layers = wishes.layers_for(feature.is_chat)

@@ -1,6 +1,6 @@
 """The format of a buyer's own graph, in an ONNX file. Begin with `model` and `document`.
 
-At its owner, `importing` and `companions` open the files, and `unread` names what of them is not
+At its owner, `importing` and `companions` open the files, and `unread` refuses what of them is not
 followed. `reading`, `matching`, `cells` and `tokens` make `rows` of the input, `metering` finds
 their ceiling and `layout`, and `columns` writes the output.
 

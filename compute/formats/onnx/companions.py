@@ -8,6 +8,7 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -37,7 +38,7 @@ from compute.formats.onnx.document import (
     number_type,
 )
 from compute.formats.onnx.importing import ImportedModel, Port
-from compute.formats.onnx.preprocessor import list_unread, read_shades, read_shaping, rename_keys
+from compute.formats.onnx.preprocessor import read_shades, read_shaping, rename_keys
 from compute.formats.onnx.tokens import (
     CONFIG,
     SENTENCE_CONFIG,
@@ -51,8 +52,7 @@ from compute.formats.onnx.tokens import (
 from compute.formats.onnx.unread import (
     check_image_files,
     check_text_files,
-    check_text_outputs,
-    describe_unread,
+    describe_text_outputs,
 )
 from compute.images.shaping import ImageShaping
 from compute.pretrained.api import PREPROCESSOR, read_settings
@@ -114,8 +114,11 @@ class Companions:
         return 1 if is_alike and self.tokens == self.first.tokens else VERSION
 
 
-def read_companions(file: Path, imported: ImportedModel) -> Companions:
-    """Describe a model. Raises Invalid: `graph_unsupported`, `pretrained_malformed`."""
+def read_companions(file: Path, imported: ImportedModel, is_lenient: bool = False) -> Companions:
+    """Describe a model. is_lenient: as in `ModelUse`.
+
+    Raises Invalid: `graph_unsupported`, `pretrained_unsupported`, `pretrained_malformed`.
+    """
     if not 0 < len(imported.inputs) <= CELLS_MAX or not 0 < len(imported.outputs) <= OUTPUTS_MAX:
         why = f"a model needs 1 to {CELLS_MAX:,} inputs, and 1 to {OUTPUTS_MAX} outputs"
         raise Invalid("graph_unsupported", why)
@@ -128,13 +131,15 @@ def read_companions(file: Path, imported: ImportedModel) -> Companions:
     if tokens is not None:
         written = json.loads(files[TOKENIZER].read_bytes())
         tokens = follow_settings(tokens, files, written)
-        output_notes = tuple(check_text_outputs(folders, [own.name for own in imported.outputs]))
-        notes += [*check_text_files(folders, tokens, written), *output_notes]
+        if not is_lenient:
+            check_text_files(partial(find_companion, file), tokens, written)
+        output_notes = tuple(describe_text_outputs(folders, [own.name for own in imported.outputs]))
+        notes += output_notes
     elif first.shaping is not None:
         settings = rename_keys(read_settings(files[PREPROCESSOR]))
         document = replace(document, shades=read_shades(settings))
-        notes += describe_unread(PREPROCESSOR, list_unread(settings))
-        notes += check_image_files(folders)
+        if not is_lenient:
+            check_image_files(folders, settings)
     if _decides_by_votes(imported):
         notes.append(_BY_VOTES)
     return replace(

@@ -40,6 +40,7 @@ from p2p_aios.types.pretrained import AllowedBases
 if TYPE_CHECKING:
     from compute.exact.graph.program import Outcome, Program
     from compute.formats.onnx.companions import Companions
+    from compute.formats.onnx.published import PublishedGraph
     from compute.formats.onnx.sandboxed import SandboxedProgram
     from p2p_aios.tables.reader import TablePurpose
 
@@ -64,7 +65,7 @@ class OnnxModel(OpenedModel):
     graph_version: int = 1
     """The oldest version of the format that has the operators of that graph."""
     former: "Callable[[], OnnxModel] | None" = field(default=None, repr=False)
-    """Makes what AIOS 0.14 made of the same files, if that differs."""
+    """Makes what an earlier release made of the same files, if that differs."""
     refit: "Callable[[OnnxModel], OnnxModel] | None" = field(default=None, repr=False)
     """Fits that to the same input as this model."""
     is_plain: bool = True
@@ -97,34 +98,50 @@ class OnnxModel(OpenedModel):
         Raises Invalid(`unknown_model`), and as `import_onnx`, `read_companions`, `make_encoder`
         and `fetch_graph`.
         """
-        from compute.formats.onnx.published import fetch_graph
-
-        if file := _find_file(Path(name)):
-            model = cls._read(file, os.path.basename(os.path.abspath(name)), use)
-        elif published := fetch_graph(name, use):
-            with published.naming_faults():
-                model = cls._read(published.file, published.title, use, is_fetched=True)
-            model = model.with_fields(notes=(published.note, *model.notes))
-        else:
-            raise Invalid("unknown_model", f"there is no file {name}")
-        if use.recorded:
+        if use.recorded is None:
+            return cls._find(name, use)
+        for is_lenient in (True, False):
+            model = cls._find(name, replace(use, is_lenient=is_lenient))
             own = model if use.recorded.blobs == model.cids else model.find_former()
             if own and use.recorded.blobs == own.cids:
                 return own.with_terms(read_terms(use.recorded.settings, own.document))
         return model
 
     @classmethod
-    def _read(cls, file: Path, title: str, use: ModelUse, is_fetched: bool = False) -> Self:
+    def _find(cls, name: str, use: ModelUse) -> Self:
+        from compute.formats.onnx.published import fetch_graph
+
+        if file := _find_file(Path(name)):
+            return cls._read(file, os.path.basename(os.path.abspath(name)), use)
+        if (published := fetch_graph(name, use)) is None:
+            raise Invalid("unknown_model", f"there is no file {name}")
+        with published.naming_faults():
+            model = cls._read(published.file, published.title, use, published)
+        encoder = model.document.encoder
+        if (
+            encoder
+            and encoder.pooling is not None
+            and not (use.is_lenient or published.has_modules)
+        ):
+            # AIOS 0.15 has guessed this pooling, and its open batches go on.
+            lenient = replace(use, is_lenient=True)
+            model = model.with_fields(former=lambda: cls._find(name, lenient).with_fields(notes=()))
+        return model.with_fields(notes=(published.note, *model.notes))
+
+    @classmethod
+    def _read(
+        cls, file: Path, title: str, use: ModelUse, published: "PublishedGraph | None" = None
+    ) -> Self:
         from compute.formats.onnx.companions import read_companions
-        from compute.formats.onnx.encoders.choosing import fills_masks, make_encoder
+        from compute.formats.onnx.encoders.choosing import EncoderFiles, fills_masks, make_encoder
         from compute.formats.onnx.importing import import_onnx
         from compute.formats.onnx.importing.corrections import correct_graph
 
         use.on_progress("reading the model", 0)
         # AIOS 0.14 has served the plain outputs of each local graph, so these stay.
-        is_plain = use.skill is Skill.CLASSIFY or (use.skill is None and not is_fetched)
+        is_plain = use.skill is Skill.CLASSIFY or (use.skill is None and not published)
         imported = import_onnx(file, drops_head=not is_plain and fills_masks(file))
-        beside = read_companions(file, imported)
+        beside = read_companions(file, imported, use.is_lenient)
         graph = imported.graph if beside.is_ours else correct_graph(imported)
         label = imported.metadata.get("label", "")
         model = cls._pack(graph, beside, title, label).with_fields(is_plain=is_plain)
@@ -132,7 +149,9 @@ class OnnxModel(OpenedModel):
         differs = graph is not imported.graph or first.document != beside.document
         differs |= model.version > 1
         if use.skill is not Skill.CLASSIFY:
-            model = make_encoder(model, file, use.skill)
+            find_original = published.find_original if published else lambda: None
+            files = EncoderFiles(file, find_original, use.is_lenient)
+            model = make_encoder(model, files, use.skill)
         if is_plain and model.graph_version == 1 and (differs or model.document.encoder):
             first = replace(first, notes=(_FORMER,) if differs else beside.notes)
             return model.with_fields(former=partial(cls._pack, imported.graph, first, title, label))

@@ -13,23 +13,27 @@ from typing import Final
 
 from compute.answers.api import ModelUse
 from compute.formats.onnx.canonical import GRAPH_BYTES_MAX, check_size
-from compute.formats.onnx.companions import NAMES
+from compute.formats.onnx.companions import NAMES, find_companion
 from compute.formats.onnx.tokens import CONFIG, MODULES
 from compute.pretrained.api import (
     CROSS_ENCODER,
     FOR_CHATS,
     FileHasher,
+    FindFile,
     check_memory,
     nearest_to,
     open_snapshot,
     read_settings,
 )
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.pretrained import HUB_PART
 
 _GRAPHS: Final = ("onnx/model.onnx", "model.onnx", "onnx/model_quantized.onnx")
 """The first one that is small enough is taken."""
 _SETTINGS: Final = (*NAMES, MODULES, CROSS_ENCODER, "added_tokens.json", "processor_config.json")
-_OF_MODULE: Final = re.compile(r"[0-9]_\w+/config\.json")
+_OF_SENTENCES: Final = re.compile(
+    r"(modules|config_sentence_transformers|sentence_[\w-]+_config|[0-9]_\w+/config)\.json"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,10 +42,31 @@ class PublishedGraph:
     title: str
     origin: str
     """The file, the repository and the commit, for people."""
+    hasher: FileHasher
 
     @property
     def note(self) -> str:
         return f"this is the ONNX graph {self.origin}"
+
+    @property
+    def has_modules(self) -> bool:
+        return find_companion(self.file, MODULES) is not None
+
+    def find_original(self) -> FindFile | None:
+        """Fetch the settings of sentence-transformers from the model of which this is a conversion.
+
+        That is the repository which config.json names, if it has the same name under another
+        owner. Under any other name, it may be the base of a fine-tuning. Raises as `HubSnapshot`.
+        """
+        original = str(read_settings(find_companion(self.file, CONFIG)).get("_name_or_path"))
+        name = self.title.partition("/")[2].removesuffix("-ONNX")
+        if not re.fullmatch(f"{HUB_PART}/{re.escape(name)}", original):
+            return None
+        snapshot = open_snapshot(original, self.hasher)
+        files = [file for file in snapshot.list_files() if _OF_SENTENCES.fullmatch(file)]
+        paths = {file: snapshot.fetch(file) for file in files}
+        snapshot.remember({})
+        return paths.get
 
     @contextmanager
     def naming_faults(self) -> Iterator[None]:
@@ -74,20 +99,20 @@ def fetch_graph(name: str, use: ModelUse) -> PublishedGraph | None:
     """
     if name.lower().endswith(".onnx") or not has_graph(name, use):
         return None
-    snapshot = open_snapshot(name, FileHasher(use.on_progress, use.renews))
+    snapshot = open_snapshot(name, hasher := FileHasher(use.on_progress, use.renews))
     files = snapshot.list_files()
     graph, *data = _choose_graph(files, snapshot.size)
     settings = [
         file
         for file in files
-        if file.removeprefix("onnx/") in _SETTINGS or _OF_MODULE.fullmatch(file)
+        if file.removeprefix("onnx/") in _SETTINGS or _OF_SENTENCES.fullmatch(file)
     ]
     snapshot.check_disk([graph, *data])
     for file in (*settings, graph, *data):
         snapshot.fetch(file)
     snapshot.remember({})
     origin = f"{graph} of {snapshot.repository}@{snapshot.commit}"
-    return PublishedGraph(snapshot.folder / graph, snapshot.repository, origin)
+    return PublishedGraph(snapshot.folder / graph, snapshot.repository, origin, hasher)
 
 
 def _choose_graph(files: list[str], size_of: Callable[[str], int | None]) -> list[str]:

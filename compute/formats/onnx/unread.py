@@ -1,4 +1,4 @@
-"""Names what the files beside a graph ask for, although AIOS does not do it.
+"""Refuses what the files beside a graph ask for, although AIOS does not do it.
 
 A key counts as such unless it is known to be followed, or to leave the result as it is. Only
 config.json has a list of the contrary, because the graph itself holds the architecture.
@@ -10,6 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from compute.exact.transformer.architecture import unsupported
+from compute.formats.onnx.preprocessor import list_unread
 from compute.formats.onnx.tokens import (
     CONFIG,
     MASK,
@@ -19,75 +21,89 @@ from compute.formats.onnx.tokens import (
     TOKENIZER_CONFIG,
     TextTokens,
 )
-from compute.pretrained.api import read_settings
+from compute.pretrained.api import (
+    PREPROCESSOR,
+    TOKENIZER_KEYS,
+    FindFile,
+    check_old_length,
+    check_sentence_files,
+    find_sentence_settings,
+    ignores_case,
+    read_settings,
+    unfollowed,
+)
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed
 
-_OF_TOKENIZERS: Final = """
-    added_tokens_decoder additional_special_tokens extra_special_tokens model_max_length
-    model_specific_special_tokens pad_to_multiple_of pad_token_type_id padding_side
-    split_special_tokens strip_accents tokenize_chinese_chars tokenizer_class truncation_side
-    add_prefix_space legacy
-
-    backend chat_template clean_up_tokenization_spaces do_basic_tokenize errors from_slow
-    full_tokenizer_file is_local keep_accents local_files_only max_len max_length
-    model_input_names name_or_path never_split processor_class remove_space sp_model_kwargs
-    spaces_between_special_tokens special_tokens_map_file stride tokenizer_file trim_offsets
-    truncation_strategy use_default_system_prompt use_fast
-""".split()  # noqa: SIM905
-"""The first are followed. Beside a tokenizer.json, the others change no token in transformers."""
-_OF_SENTENCES: Final = ("max_seq_length", "do_lower_case")
 _AFTER_LOGITS: Final = ("sbert_ce_default_activation_function", "sentence_transformers")
+_KEEPING_CASE: Final = ("PreTrainedTokenizer", "TokenizersBackend", "Roberta", "XLMRoberta", "Qwen")
+"""How the classes of tokenizers begin that ignore `do_lower_case` in transformers."""
 
 
-def describe_unread(name: str, keys: Sequence[str]) -> list[str]:
-    """Make the note for the keys of one file, if there are any."""
-    why = f"AIOS does not follow {listed(keys)} of {name}, so the results may differ"
-    return [f"{why} from those of the original model"] if keys else []
+def check_text_files(find: FindFile, tokens: TextTokens, written: Mapping[str, Any]) -> None:
+    """Check the files of a model that reads texts. written: the content of tokenizer.json.
 
-
-def check_text_files(
-    folders: Sequence[Path], tokens: TextTokens, written: Mapping[str, Any]
-) -> Iterator[str]:
-    """Make the notes for a model that reads texts. written: the content of tokenizer.json."""
-    settings = _read(folders, TOKENIZER_CONFIG)
-    keys = [
-        key
-        for key, value in settings.items()
-        if value and not (key in _OF_TOKENIZERS or key.endswith("_token"))
-    ]
-    if "do_lower_case" in keys and _is_uncased(tokens):
-        keys.remove("do_lower_case")
-    yield from describe_unread(TOKENIZER_CONFIG, keys)
-    yield from describe_unread(TOKENIZER, _list_unread_steps(written))
-    keys = [key for key, value in _read(folders, SENTENCE_CONFIG).items() if value]
-    yield from describe_unread(SENTENCE_CONFIG, [key for key in keys if key not in _OF_SENTENCES])
-    config = _read(folders, CONFIG)
-    if _read(folders, "added_tokens.json").keys() - tokens.coder.added_tokens.values():
-        yield f"AIOS does not add the tokens of added_tokens.json, which {TOKENIZER} lacks"
-    if _read(folders, name := "config_sentence_transformers.json").get("default_prompt_name"):
-        yield from describe_unread(name, ["default_prompt_name"])
+    Raises Invalid: `pretrained_unsupported`, `pretrained_malformed`.
+    """
+    settings = read_settings(find(TOKENIZER_CONFIG))
+    TOKENIZER_KEYS.check(settings, TOKENIZER_CONFIG)
+    check_old_length(settings, tokens.context)
+    keeps_case = str(settings.get("tokenizer_class")).startswith(_KEEPING_CASE)
+    if settings.get("do_lower_case") and not (keeps_case or _is_uncased(tokens)):
+        raise unfollowed(TOKENIZER_CONFIG, "do_lower_case")
+    if steps := _list_unread_steps(written):
+        raise unfollowed(TOKENIZER, *steps)
+    added = read_settings(find("added_tokens.json"))
+    if lacking := sorted(added.keys() - tokens.coder.added_tokens.values()):
+        raise unsupported(
+            f"{TOKENIZER} lacks {listed(lacking)} of added_tokens.json; "
+            "`AutoTokenizer.save_pretrained` writes one that has them"
+        )
     is_masked = any(own.name == MASK for own in tokens.inputs)
     names = settings.get("pad_token"), written.get("padding"), tokens.padding.token
-    if tokens.padding.length and not (is_masked or any(names) or "pad_token_id" in config):
-        yield "no file beside the model names a token for padding, so it gets the token 0"
+    is_named = any(names) or "pad_token_id" in read_settings(find(CONFIG))
+    if tokens.padding.length and not (is_masked or is_named):
+        raise unsupported(f"no file names its token for padding; set pad_token_id in {CONFIG}")
+    if (length := read_sentence_length(find, tokens)) < tokens.context:
+        raise unsupported(
+            f"it cuts texts at {length:,} tokens; state that as max_seq_length in {SENTENCE_CONFIG}"
+        )
 
 
-def check_text_outputs(folders: Sequence[Path], outputs: Sequence[str]) -> Iterator[str]:
-    """Make the notes for the steps after the graph, which only an encoder follows."""
+def read_sentence_length(find: FindFile, tokens: TextTokens) -> int:
+    """Check the files of sentence-transformers, and find at how many tokens they cut a text.
+
+    Raises as `check_text_files`.
+    """
+    check_sentence_files(find)
+    settings = find_sentence_settings(find)
+    if settings.get("do_lower_case") and not _is_uncased(tokens):
+        raise unsupported(f"it reads small letters; set do_lower_case in {SENTENCE_CONFIG}")
+    length = settings["max_seq_length"]
+    return length if type(length) is int and 1 < length < tokens.context else tokens.context
+
+
+def describe_text_outputs(folders: Sequence[Path], outputs: Sequence[str]) -> Iterator[str]:
+    """Make the notes for the steps after the graph, which only `embed` and `rerank` take."""
     config = _read(folders, CONFIG)
-    keys = [key for key in _AFTER_LOGITS if "Sigmoid" in str(config.get(key))]
-    yield from describe_unread(CONFIG, keys)
+    if any("Sigmoid" in str(config.get(key)) for key in _AFTER_LOGITS):
+        yield f"these are the outputs of the graph; `rerank` also takes the sigmoid of {CONFIG}"
     has_modules = any(os.path.isfile(at / MODULES) for at in folders)
     if has_modules and "sentence_embedding" not in outputs:
-        yield "AIOS gives the outputs of the graph, without the pooling of modules.json"
+        yield "these are the outputs of the graph; `embed` also takes the pooling of modules.json"
 
 
-def check_image_files(folders: Sequence[Path]) -> Iterator[str]:
-    """Make the notes for the files that compete with preprocessor_config.json."""
+def check_image_files(folders: Sequence[Path], settings: Mapping[str, Any]) -> None:
+    """Check the settings of preprocessor_config.json, and the files that compete with it.
+
+    Raises Invalid(`pretrained_unsupported`), and as `list_unread`.
+    """
+    if keys := list_unread(settings):
+        raise unfollowed(PREPROCESSOR, *keys)
     for name, key in ("processor_config.json", "image_processor"), (CONFIG, "pretrained_cfg"):
-        if _read(folders, name).get(key):
-            yield from describe_unread(name, [key])
+        rival = _read(folders, name).get(key)
+        if rival and not (isinstance(rival, dict) and rival.items() <= settings.items()):
+            raise unfollowed(name, key)
 
 
 def _list_unread_steps(written: Mapping[str, Any]) -> list[str]:
@@ -98,8 +114,7 @@ def _list_unread_steps(written: Mapping[str, Any]) -> list[str]:
 
 
 def _is_uncased(tokens: TextTokens) -> bool:
-    (upper, lower), _ = tokens.coder.encode_texts(["A", "a"], tokens.context)
-    return upper == lower
+    return tokens.lowers or ignores_case(tokens.coder)
 
 
 def _read(folders: Sequence[Path], name: str) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final, Self
 from compute.answers.api import ModelUse, OpenedModel, skills_of
 from compute.answers.embedding import EmbedSkill, LastTokenSkill
 from compute.answers.skills import ModelSkill
-from compute.engines import FORMATS, load_code
+from compute.engines import FORMATS, TRANSFORMER_FORMATS, load_code
 from compute.exact import transformer
 from compute.features.document import ImageFeature
 from compute.formats.transformers.pixels import PixelEmbedSkill
@@ -24,7 +24,7 @@ from compute.pretrained.api import (
     check_use,
     embedding_rule,
     find_base,
-    find_decoder_rule,
+    is_embedding_decoder,
     open_base,
 )
 from p2p_aios.codec import schema
@@ -63,13 +63,16 @@ class TransformersModel(OpenedModel):
             why = f"{name} is no model folder, and no OWNER/NAME of a classifier on Hugging Face"
             missing = "" if os.path.exists(name) else "; no such file exists"
             raise Invalid("unknown_model", why + missing)
-        recorded = use.recorded if use.recorded and not use.recorded.blobs else None
-        stated = read_rule(recorded) if recorded else None
-        check = partial(check_use, skill=use.skill, stated=stated)
+        recorded = use.recorded
+        is_own = recorded and recorded.engine.format in (*TRANSFORMER_FORMATS, "folder")
+        stated = read_rule(recorded) if recorded and is_own else None
+        check = partial(check_use, skill=use.skill, stated=stated, is_lenient=bool(recorded))
         pretrained = open_base(name, use.on_progress, use.parameters_max, check=check)
+        if recorded and recorded.blobs:  # No folder has travelled with its suppressed tokens.
+            pretrained = pretrained.unsuppressed
         skill = use.skill or pretrained.skill
-        rule = find_rule(pretrained, stated) if skill is Skill.EMBED else None
-        model = cls._of(pretrained, rule if use.skill else rule or find_decoder_rule(pretrained))
+        embeds = skill is Skill.EMBED or (use.skill is None and is_embedding_decoder(pretrained))
+        model = cls._of(pretrained, find_rule(pretrained, stated) if embeds else None)
         if recorded and recorded.base and pretrained.with_id(recorded.base.id):
             # The same files may have several names.
             return replace(model, base=recorded.base)
@@ -144,8 +147,8 @@ class TransformersModel(OpenedModel):
         return list(skills_of(self.base, arithmetic=self.version).values())
 
     def find_former(self) -> Self | None:
-        former = replace(self.base, id=find_base(self.base).former.base.id)
-        return None if former == self.base else replace(self, base=former)
+        earlier = find_base(self.base).readings[1:]
+        return replace(self, base=replace(self.base, id=earlier[0].base.id)) if earlier else None
 
     @property
     def identity(self) -> tuple[str, str]:

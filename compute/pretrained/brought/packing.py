@@ -70,6 +70,10 @@ def pack_folder(model: Pretrained) -> tuple[bytes, ...]:
     Raises Invalid(`pretrained_unsupported`), and as `Pretrained.load`.
     """
     check_travels(model.sizes)
+    if model.suppressed_tokens:  # Workers of earlier releases would ignore them.
+        raise unsupported(
+            "its suppress_tokens cannot travel with a job; operators must allow the model by name"
+        )
     head = head_shapes(model)
     stored = dict(sorted(find_tensors(model.weights, model.sizes, head).items()))
     _check_size("weights", sum(tensor.size for tensor in stored.values()), WEIGHT_BYTES_MAX)

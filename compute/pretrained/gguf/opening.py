@@ -14,7 +14,7 @@ from compute.exact.architectures import design_of
 from compute.exact.quantized.blocks import BLOCK_TYPES
 from compute.exact.transformer import GGUF_VERSION
 from compute.exact.transformer.layers import Tensors
-from compute.pretrained.config import malformed
+from compute.pretrained.config import malformed, read_suppressed
 from compute.pretrained.gguf.architecture import match_tensors, read_architecture
 from compute.pretrained.gguf.header import (
     HEADER_BYTES_MAX,
@@ -24,6 +24,7 @@ from compute.pretrained.gguf.header import (
     read_header,
 )
 from compute.pretrained.gguf.names import TYPED_NAME, choose_file, describe_types, split_names
+from compute.pretrained.gguf.token_list import PREFIX
 from compute.pretrained.gguf.tokenizer import read_coder
 from compute.pretrained.hashes import FileHasher, unchanged
 from compute.pretrained.model import SHARDS_MAX, CheckModel, Pretrained, Shapes
@@ -176,8 +177,22 @@ def _read_outline(
     check_memory(sum(tensor.size for tensor in tensors.values()))
     coder = read_coder(metadata, sizes.vocabulary, sizes.context)
     check_types(headers.values())
-    hashes = dict.fromkeys(headers, "")
-    return Pretrained(folder, None, sizes, hashes, coder, tensors=(*stored.tensors,), format=stored)
+    suppressed = metadata.get(PREFIX + "suppress_tokens")
+    return Pretrained(
+        folder,
+        None,
+        sizes,
+        dict.fromkeys(headers, ""),
+        coder,
+        tensors=(*stored.tensors,),
+        format=stored,
+        suppressed_tokens=read_suppressed(
+            suppressed.tolist() if isinstance(suppressed, np.ndarray) else None
+        ),
+        tokenizer_keys=tuple(
+            key.removeprefix(PREFIX) for key in metadata if key.startswith(PREFIX)
+        ),
+    )
 
 
 def _read_headers(first: str, read: _ReadHeader) -> dict[str, GgufHeader]:

@@ -218,12 +218,13 @@ class _Opener:
 
     def _open_registered(self, view: "AgentView", path: str | None) -> "HubAgent":
         """path: of the model that it has brought."""
-        from compute.answers.api import find_claimed
+        from compute.answers.api import AGENT_FORMAT, ModelUse, open_with_id
         from compute.hub.api import open_registered
-        from compute.sdk.brought_agents import open_brought
 
-        spec, copy = view.record.spec, open_brought(path) if path else None
-        if copy and not (spec.brought and find_claimed(copy, spec.brought.id)):
+        spec, copy = view.record.spec, None
+        if path and spec.brought:
+            copy = open_with_id(AGENT_FORMAT, path, ModelUse(), spec.brought.id)
+        if path and copy is None:
             raise Invalid(
                 "unknown_model",
                 f"your agent {spec.name} has another model than {path}; retire it and register "

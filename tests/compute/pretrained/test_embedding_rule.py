@@ -70,6 +70,14 @@ def test_without_modules_the_tokenizer_gives_the_length(tmp_path, length, tokens
         ("sentence_bert_config", {"processing_kwargs": [1]}, "processing_kwargs"),
         ("sentence_bert_config", {"processing_kwargs": {"text": {"max_length": "9"}}}, "max_len"),
         ("sentence_bert_config", {"processing_kwargs": {"common": {"truncation": False}}}, "trunc"),
+        ("sentence_bert_config", {"config_args": {"num_hidden_layers": 1}}, "config_args.num_hid"),
+        ("sentence_bert_config", {"tokenizer_args": {"do_lower_case": False}}, "tokenizer_args"),
+        ("sentence_bert_config", {"modality_config": {"message": {"format": "flat"}}}, "message"),
+        ("sentence_bert_config", {"query_length": 8}, "query_length"),
+        ("sentence_bert_config", {"next_key": False}, "'next_key' of sentence_bert_config"),
+        ("1_Pooling/config", {"include_prompt": False}, "include_prompt"),
+        ("1_Pooling/config", {"next_key": 1}, "'next_key' of 1_Pooling"),
+        ("config_sentence_transformers", {"next_key": 1}, "'next_key' of config_sentence"),
         ("tokenizer_config", {"truncation_side": "left"}, "truncation_side"),
         ("config_sentence_transformers", {"truncate_dim": 8}, "truncate_dim"),
         (
@@ -91,6 +99,48 @@ def test_the_length_of_newer_files_counts_and_earlier_receipts_stay_valid(tmp_pa
     change(tmp_path / "sentence_bert_config.json", processing_kwargs=arguments)
     stated = (None, earlier, EmbeddingRule(Pooling.MEAN, 9, False))
     assert [embedding_rule(base, stated=rule).tokens for rule in stated] == [8, 20, 8]
+
+
+@pytest.mark.parametrize(
+    ("file", "values"),
+    [
+        ("tokenizer_config", {"max_len": 16}),
+        ("sentence_distilbert_config", {"max_seq_length": 16}),
+        (
+            "sentence_bert_config",
+            {"max_seq_length": 20, "tokenizer_args": {"model_max_length": 16}},
+        ),
+        ("sentence_bert_config", {"processor_kwargs": {"model_max_length": 16}}),
+    ],
+)
+def test_each_way_to_state_a_length_counts_and_stored_rules_stay_valid(tmp_path, file, values):
+    (publish(tmp_path, {}) / "sentence_bert_config.json").unlink()
+    (tmp_path / f"{file}.json").write_text(json.dumps(values))
+    base = open_pretrained(tmp_path)
+    stored = EmbeddingRule(Pooling.MEAN, values.get("max_seq_length", 128), False)
+    assert embedding_rule(base) == EmbeddingRule(Pooling.MEAN, 16, False)
+    assert embedding_rule(base, stated=stored) == stored
+
+
+def test_what_the_newest_library_saves_is_known_and_its_other_modules_are_not(tmp_path):
+    pooling = {"embedding_dimension": 32, "pooling_mode": "mean", "include_prompt": True}
+    text = {"method": "forward", "method_output_name": "last_hidden_state"}
+    change(
+        publish(tmp_path, pooling, "Normalize") / "sentence_bert_config.json",
+        transformer_task="feature-extraction",
+        modality_config={"text": text},
+        module_output_name="token_embeddings",
+    )
+    modules = tmp_path / "modules.json"
+    modules.write_text(modules.read_text().replace("models.Normalize", "base.modules.Normalize"))
+    (normalize := tmp_path / "2_Normalize/config.json").parent.mkdir()
+    normalize.write_text('{"module_input_name": "sentence_embedding"}')
+    stored = embedding_rule(base := open_pretrained(tmp_path))
+    assert stored == EmbeddingRule(Pooling.MEAN, 20, True)
+    change(normalize, module_input_name="token_embeddings")
+    with pytest.raises(Invalid, match="'module_input_name' of 2_Normalize"):
+        embedding_rule(base)
+    assert embedding_rule(base, stated=stored) == stored
 
 
 def test_no_head_is_dropped_in_silence(tmp_path):

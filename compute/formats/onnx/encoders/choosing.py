@@ -1,10 +1,9 @@
 """Finds how a graph embeds or reranks: by its outputs, the files beside it, and a trial row."""
 
-from collections.abc import Mapping
-from dataclasses import replace
-from functools import partial
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from compute.formats.onnx.companions import find_companion
 from compute.formats.onnx.document import GraphEncoder
@@ -12,6 +11,7 @@ from compute.formats.onnx.encoders.pooling import find_mask, pool_outputs
 from compute.formats.onnx.encoders.trials import OpenedGraph, find_longest, try_row
 from compute.formats.onnx.importing.word_head import STATES
 from compute.formats.onnx.tokens import CONFIG, MASK, MODULES, TOKENIZER
+from compute.formats.onnx.unread import read_sentence_length
 from compute.pretrained.api import (
     CROSS_ENCODER,
     PREPROCESSOR,
@@ -37,12 +37,24 @@ _POOLED: Final = "pooler_output"
 _WITH_WORD_HEAD: Final = ("bert", "distilbert", "modernbert", "roberta", "xlm-roberta")
 """The types whose head `drop_word_head` finds."""
 _USUAL_HEADS: Final = 16
-_POOLING_WORDS: Final = {
-    Pooling.MEAN: "the mean of all tokens",
-    Pooling.CLS: "that of the first token",
-    Pooling.LAST: "that of the last token",
-}
+_WITH_CLASS_TOKEN: Final = ("vit", "deit", "dinov2", "dinov2_with_registers", "dinov3_vit")
+"""The types of models for images whose first token stands for the whole image."""
 Settings = Mapping[str, Any]
+FindOriginal = Callable[[], FindFile | None]
+"""Finds the files of the model from which a graph was exported. Raises as `HubSnapshot`."""
+
+
+@dataclass(frozen=True, slots=True)
+class EncoderFiles:
+    """Where the settings of an encoder come from."""
+
+    graph: Path
+    find_original: FindOriginal = lambda: None
+    is_lenient: bool = False
+    """As in `ModelUse`. A pooling that no file states is then guessed."""
+
+    def find(self, name: str) -> Path | None:
+        return find_companion(self.graph, name)
 
 
 def fills_masks(file: Path) -> bool:
@@ -52,23 +64,22 @@ def fills_masks(file: Path) -> bool:
     return is_masked and config.get("model_type") in _WITH_WORD_HEAD
 
 
-def make_encoder[M: OpenedGraph](model: M, file: Path, skill: Skill | None) -> M:
+def make_encoder[M: OpenedGraph](model: M, files: EncoderFiles, skill: Skill | None) -> M:
     """Give an opened model its `GraphEncoder`.
 
     skill: None if any will do. A graph that is no encoder then stays as it is.
     Raises Invalid: `pretrained_misfit`, and as `read_modules` and `try_row`.
     """
-    find: FindFile = partial(find_companion, file)
-    config = read_settings(find(CONFIG))
+    config = read_settings(files.find(CONFIG))
     if skill is not None:
-        return _choose(model, skill, config, find)
+        return _choose(model, skill, config, files)
     names = {own.name for own in model.document.outputs}
     try:
         if has_one_output(config):
-            return _choose(model, Skill.RERANK, config, find)
+            return _choose(model, Skill.RERANK, config, files)
         if names & {*_VECTORS, *_OF_TOKENS} and "logits" not in names:
-            return _choose(model, Skill.EMBED, config, find)
-        if fills_masks(file):
+            return _choose(model, Skill.EMBED, config, files)
+        if fills_masks(files.graph):
             raise _misfit(Skill.EMBED, "it guesses words; export it for feature-extraction")
     except Invalid as fault:
         if not model.is_plain:
@@ -78,20 +89,26 @@ def make_encoder[M: OpenedGraph](model: M, file: Path, skill: Skill | None) -> M
     return model
 
 
-def _choose[M: OpenedGraph](model: M, skill: Skill, config: Settings, find: FindFile) -> M:
+def _choose[M: OpenedGraph](model: M, skill: Skill, config: Settings, files: EncoderFiles) -> M:
     beside = model.companions
     _check_inputs(model, skill)
+    place = _find_output(model, skill, config)
+    name, find = model.document.outputs[place].name, cast(FindFile, files.find)
+    if name in _OF_TOKENS and not (files.is_lenient or find(MODULES)):
+        find = files.find_original() or find
     notes = [note for note in beside.notes if note not in beside.output_notes]
     tokens = 0
     if beside.tokens is not None:
         stated = read_processing(read_sentence_settings(find)) or beside.tokens.context
-        stated, heads = min(stated, beside.tokens.context), config.get("num_attention_heads")
+        most = (
+            beside.tokens.context if files.is_lenient else read_sentence_length(find, beside.tokens)
+        )
+        stated, heads = min(stated, most), config.get("num_attention_heads")
         tokens = find_longest(model, stated, heads if type(heads) is int else _USUAL_HEADS)
         if tokens < stated:
             notes.append(f"the limits of a row allow {tokens:,} of the model's {stated:,} tokens")
     feeds, outcome = try_row(model)
-    place = _find_output(model, skill, config)
-    y, name = outcome.outputs[place][0], model.document.outputs[place].name
+    y = outcome.outputs[place][0]
     if y.dtype.kind != "f" or not y.size or (skill is Skill.RERANK and y.size > 1):
         raise _misfit(skill, f"its output {listed([name])} has the shape {y.shape}, of {y.dtype}")
     encoder = GraphEncoder(skill, place, y.size, tokens)
@@ -99,7 +116,7 @@ def _choose[M: OpenedGraph](model: M, skill: Skill, config: Settings, find: Find
         has_sigmoid = scores_by_sigmoid(config, read_settings(find(CROSS_ENCODER)))
         encoder = replace(encoder, has_sigmoid=has_sigmoid)
     elif y.ndim == 3:
-        pooling, normalizes = _find_pooling(model, config, find, notes)
+        pooling, normalizes = _find_pooling(model, config, find, files.is_lenient)
         encoder = replace(encoder, width=y.shape[-1], pooling=pooling, normalizes=normalizes)
     elif y.size != max(y.shape, default=1):
         raise _misfit(skill, f"its output {listed([name])} is no vector, but {y.shape}")
@@ -137,23 +154,27 @@ def _find_output(model: OpenedGraph, skill: Skill, config: Settings) -> int:
 
 
 def _find_pooling(
-    model: OpenedGraph, config: Settings, find: FindFile, notes: list[str]
+    model: OpenedGraph, config: Settings, find: FindFile, may_guess: bool
 ) -> tuple[Pooling, bool]:
-    """The pooling, and whether it normalises. A default is added to the notes."""
+    """The pooling, and whether it normalises."""
     if (tokens := model.companions.tokens) is None:
-        notes.append(f"the vector of an image is {_POOLING_WORDS[Pooling.CLS]}, not normalised")
-        return Pooling.CLS, False
+        if may_guess or config.get("model_type") in _WITH_CLASS_TOKEN:
+            return Pooling.CLS, False
+        why = "it gives a vector for each part of an image; export it with one for the whole image"
+        raise _misfit(Skill.EMBED, f"{why}, as the output image_embeds")
     is_padded = tokens.padding.length or tokens.padding.multiple > 1
     if is_padded and all(own.name != MASK for own in tokens.inputs):
         raise _misfit(Skill.EMBED, f"it would pool its padding; export it with an {MASK}")
     if listing := find(MODULES):
         return read_modules(listing, find)
-    pooling = Pooling.LAST if class_named_in(config).endswith("ForCausalLM") else Pooling.MEAN
-    notes.append(
-        f"the model has no {MODULES} of sentence-transformers, so a vector is "
-        f"{_POOLING_WORDS[pooling]}, not normalised; its makers may pool in another way"
+    if may_guess:
+        is_decoder = class_named_in(config).endswith("ForCausalLM")
+        return Pooling.LAST if is_decoder else Pooling.MEAN, False
+    raise _misfit(
+        Skill.EMBED,
+        f"no file says how it pools its tokens; copy {MODULES} and 1_Pooling from the original "
+        "model into its folder, or export it with the output sentence_embedding",
     )
-    return pooling, False
 
 
 def _misfit(skill: Skill, why: str) -> Invalid:

@@ -26,6 +26,7 @@ from compute.batch.api import (
 from compute.engines import find_task, load_code
 from compute.formats.onnx.encoders.pooling import encode_rows, encoder_of
 from compute.formats.onnx.metering import fit_model
+from compute.formats.onnx.model import OnnxModel
 from compute.formats.onnx.predicting import GraphTask
 from compute.formats.onnx.reading import encode_image
 from compute.formats.onnx.rows import (
@@ -52,8 +53,11 @@ class EncoderGraphTask(GraphTask):
         return self._usual.complete_options(path, options)
 
     def fitted_to(self, path: Path, options: ReadingOptions) -> Self:
-        with closing(self.read(path, options, [])) as blocks:
-            return replace(self, model=fit_model(self._model, blocks))
+        def fit(model: OnnxModel) -> OnnxModel:
+            with closing(replace(self, model=model).read(path, options, [])) as blocks:
+                return fit_model(model, blocks)
+
+        return replace(self, model=fit(self._model).with_fields(refit=fit))
 
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Generator[RowBlock]:
         notes += self.model.notes
