@@ -138,7 +138,9 @@ class WorkersStory:
         self._check("the output has the bytes of a local run", [] if is_same else ["it differs"])
         shown = {worker.name: await worker.ask("worker status") for worker in self._workers}
         rows = {it["ip"]: it["rows"] for status in shown.values() for it in status["machines"]}
-        done = {user.name: rows.get(user.host.ip, 0) for user in (*self._workers, self._extra)}
+        done = {user.name: rows.get(user.host.ip, 0) for user in (self._box, self._extra)}
+        # Its Ray is closed, and so has an address on loopback.
+        done[self._solo.name] = sum(it["rows"] for it in shown[self._solo.name]["machines"])
         self._check("every machine calculates rows", [name for name in done if not done[name]])
         losers = [name for name, status in shown.items() if int(status["earned"]) <= 0]
         self._check("each worker earns more than its fees", losers)
