@@ -25,7 +25,7 @@ class StudyKeywords(TypedDict, total=False):
     derive: str | Sequence[str] | Mapping[str, str] | None
     """New columns and labels, such as `"old = age >= 65"`, or
     `{"old": "age >= 65", "label(old)": "65 or older"}`."""
-    accept: Names | None
+    accept: str | Sequence[str] | None
     """Go on although these columns seem to have other units or codes at a site. `"repeated-ids"`
     says that rows are independent although an identifier repeats."""
     out: GivenPath | None
