@@ -65,7 +65,7 @@ def new(
     ] = None,
     rows: Annotated[
         int | None,
-        typer.Option(min=1, metavar="N", help="Of a site. Default: as --like or --test."),
+        typer.Option(min=1, metavar="N", help="Rows of a site. Default: as --like or --test."),
     ] = None,
     named: Annotated[
         list[str] | None,
