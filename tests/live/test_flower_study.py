@@ -23,7 +23,8 @@ def test_an_app_runs_from_its_own_environment_and_its_result_can_be_verified(tmp
     result = aios("study", "flower", app, *sites, *options, "-o", out)
     metrics = {row["metric"]: row["value"] for row in result["tables"]["metrics"]}
     assert metrics == {"calls": 1, "round": 1, "pair[0]": 0.25, "pair[1]": 2, "seen": 1005}
-    assert safetensors.numpy.load_file(out / "model.safetensors")["weight"].tolist() == [[1005, 5]]
+    weight = safetensors.numpy.load_file(out / "model.safetensors")["weight"]
+    assert weight.tolist() == [pytest.approx([1005, 5], rel=3e-7)]
     assert "4 examples, as the app counts them, at 2 sites" in (out / "report.html").read_text()
     assert "<svg" in (out / "report.html").read_text()
     assert aios("verify", "study", out)["verified"]

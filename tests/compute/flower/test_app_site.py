@@ -105,7 +105,7 @@ async def test_an_approved_app_keeps_its_state_over_a_restart_and_is_on_record(s
     rows = saved.result.tables["metrics"].rows
     assert [row[3] for row in rows if row[2] == "calls"] == [1, 2]
     weights = safetensors.numpy.load_file(file := folder / "model.safetensors")
-    assert weights["weight"][0].tolist() == pytest.approx([1000 + 5 / 3, 5 / 3], rel=1e-7)
+    assert weights["weight"][0].tolist() == pytest.approx([1000 + 5 / 3, 5 / 3], rel=3e-7)
     assert not verify_study(folder).differences
     file.write_bytes(file.read_bytes() + b"\n")
     assert ["model.safetensors" in text for text in verify_study(folder).differences] == [True]

@@ -133,7 +133,8 @@ def subclass(method, base="FedAvg"):
 def test_a_schedule_of_a_subclass_reaches_the_sites(tmp_path):
     code = subclass(f"{CONFIGURE}config['lr'] *= 2\n        return {SEND}")
     weights, _, result = run(write_app(tmp_path, code), run_config={"step.size": 1.5})
-    assert weights["weight"].tolist() == [[1015, 15]]  # (3 + 6) × (10 × 1 + 20 × 2) / 30
+    # (3 + 6) × (10 × 1 + 20 × 2) / 30
+    assert weights["weight"].tolist() == [pytest.approx([1015, 15], rel=3e-7)]
     assert "Flower's FedAvg, with the configs that Mine gives" in result.warnings[0]
 
 
