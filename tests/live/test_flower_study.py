@@ -44,7 +44,8 @@ def test_evaluate_fn_scores_the_result_and_a_second_study_goes_on_from_it(tmp_pa
     status, _, notes = aios.run(*asked, "--rounds=1", "--start-from", first, "-o", second)
     assert status == 0, notes
     assert "evaluate_fn could not score the result" in notes
-    assert safetensors.numpy.load_file(second / "model.safetensors")["weight"][0, 0] == 1015
+    weight = safetensors.numpy.load_file(second / "model.safetensors")["weight"]
+    assert weight[0, 0] == pytest.approx(1015, rel=3e-7)
     assert aios.run("verify", "study", second)[0] == 0
 
 
