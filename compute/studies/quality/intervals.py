@@ -79,7 +79,7 @@ def _widen_table(table: ResultTable, effect: Decimal) -> ResultTable:
     for row in table.rows:
         metric = row[low - 2] if "metric" in table.columns else table.columns[low - 1]
         if None in (figures := row[low - 1 : low + 2]):
-            rows.append(row)
+            rows.append(tuple(row))
             continue
         ends = _widen(str(metric), effect, *(Decimal(str(figure)) for figure in figures))
         rows.append((*row[:low], *(float(f"{end:.6g}") for end in ends), *row[low + 2 :]))
