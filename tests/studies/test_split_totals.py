@@ -4,7 +4,9 @@ The partner subtracts its own term, which leaves nA·a + nB·b. Modulo nA + nB t
 Here it even knows both counts, which it would otherwise have to search for.
 """
 
+import math
 from fractions import Fraction
+from itertools import product
 from types import SimpleNamespace
 
 import numpy as np
@@ -15,6 +17,7 @@ from compute.flower.array_files import write_arrays
 from compute.flower.metrics import average_metrics, measure_metrics
 from compute.privacy.sums import weigh_update
 from compute.studies.kinds.fedavg.algorithm import ALGORITHM
+from compute.studies.regression.cross_products import cross_products
 from compute.studies.regression.design import read_scale, sum_scale
 from compute.studies.ring import unpack_vector
 from compute.studies.rounds import course, dither
@@ -22,6 +25,7 @@ from compute.studies.rounds.optimizers import JointMomentum
 from compute.studies.rounds.training import TRAINED, LocalReply, Verdict
 from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
+from p2p_aios.errors import Invalid
 from tests.studies.local import begin, rows_of
 
 SHARES = (2003, 3100, 2500)
@@ -65,6 +69,7 @@ def is_dithered(request, monkeypatch):
     """Without the dither the split must succeed, or these tests would show nothing."""
     if request.param == "plain":
         monkeypatch.setattr(dither, "_WIDTH", 0.0)
+        monkeypatch.setattr(dither.Grid, "is_fine", False)
     return request.param == "dithered"
 
 
@@ -122,7 +127,7 @@ def test_a_partner_cannot_split_the_arrays(tmp_path, opened, is_dithered, grid, 
     found = np.mean((a == changes[0]) & (b == changes[1]))
     assert found < GUESSED_MAX if is_dithered else found > 0.5
     errors = moved - np.average(changes, 0, SHARES)
-    assert np.abs(errors).max() < 0.5
+    assert np.abs(errors).max() <= (len(SHARES) if GRIDS[grid][1] == 23 else 1) / 2
     assert abs(errors.mean()) < 0.02
     assert joint.dtype == old.dtype
 
@@ -151,12 +156,16 @@ def test_a_partner_cannot_split_a_network(opened, is_dithered, monkeypatch, hidd
     assert found < GUESSED_MAX if is_dithered else found > 0.5
 
 
-@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
-@pytest.mark.parametrize("grid", ["float16", "float32", "integers"])
+@pytest.mark.parametrize(
+    ("grid", "size"),
+    [("float32", 3000), *product(["float16", "integers"], SIZES.values())],
+)
 @pytest.mark.parametrize("shares", [SHARES, (1, 2**40), [7] * 12], ids=["3", "uneven", "12"])
 def test_a_value_on_which_all_sites_agree_comes_back_to_the_bit(tmp_path, grid, size, shares):
     old, steps, (change,) = draw_weights(grid, size, 1)
-    new = (old + change * steps).astype(old.dtype)
+    if grid == "float32":  # Its small changes are rounded.
+        old, change = old * np.float32(1.1), 0 * change
+    new = (draw_weights(grid, size, 1)[0] + change * steps).astype(old.dtype)
     replies = [{"w": new, "site": np.array([float(site)])} for site in range(len(shares))]
     joint = average(tmp_path, {"w": old, "site": np.zeros(1)}, replies, shares)
     assert joint["w"].tobytes() == new.tobytes()
@@ -173,17 +182,48 @@ def test_flags_that_all_sites_change_alike_keep_their_type(tmp_path, kind, size,
 
 def test_whole_numbers_in_floats_are_not_taken_for_bfloat16(tmp_path):
     weights, counts = draw_weights("bfloat16 in float32", 1000)[0], np.arange(256, dtype="f4")
-    new = {"frozen": weights, "rounds": np.array([3], "f4")}
-    joint = average(tmp_path / "a", {**new, "rounds": np.zeros(1, "f4")}, [new] * 3)
-    assert (joint["rounds"].tolist(), joint["frozen"].tolist()) == ([3], weights.tolist())
+    new = {"frozen": weights, "rounds": np.array([3, 129, 255], "f4")}
+    joint = average(tmp_path / "a", {**new, "rounds": np.zeros(3, "f4")}, [new] * 3)
+    assert (joint["rounds"].tolist(), joint["frozen"].tolist()) == (
+        new["rounds"].tolist(),
+        [*weights],
+    )
     joint = average(tmp_path / "b", {"counts": 0 * counts}, [{"counts": counts}] * 3)
     assert joint["counts"].tolist() == counts.tolist()
 
 
-def test_integers_beside_floats_keep_their_fraction(tmp_path):
+def test_a_partner_cannot_turn_the_dither_of_integers_off_by_returning_floats(tmp_path):
     replies = [{"w": np.full(3, 1, "i8")}, {"w": np.full(3, 2, "f8")}]
-    joint = average(tmp_path, {"w": np.zeros(3, "i8")}, replies, (1, 1))
-    assert joint["w"] == pytest.approx(1.5, abs=1e-15)
+    with pytest.raises(Invalid, match="only some sites return integers in 'w'"):
+        average(tmp_path, {"w": np.zeros(3, "i8")}, replies, (1, 1))
+
+
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+def test_rounds_that_repeat_a_small_change_of_float32_show_nothing_new(tmp_path, opened, size):
+    old, steps, changes = draw_weights("float32", size)
+    for number in (1, 2):
+        start = old + number * steps
+        replies = [{"w": (start + change * steps).astype("f4")} for change in changes]
+        average(tmp_path / str(number), {"w": start.astype("f4")}, replies)
+    first, second = ((mean - start) / steps for start, mean in opened)
+    assert first.tolist() == second.tolist() == np.rint(first).tolist()
+
+
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+def test_a_partner_cannot_split_larger_changes_of_float32(tmp_path, opened, is_dithered, size):
+    changes = np.random.default_rng(0).integers(5000, 5100, (3, size))
+    old, step = np.full(size, 1.5, "f4"), 2.0**-23
+    average(tmp_path, {"w": old}, [{"w": (old + it * step).astype("f4")} for it in changes])
+    ((_, mean),) = opened
+    a, b = split((mean - old) / step * sum(SHARES) - SHARES[2] * changes[2], *SHARES[:2])
+    found = np.mean((a == changes[0]) & (b == changes[1]))
+    assert found < GUESSED_MAX if is_dithered else found > 0.5
+
+
+def test_scaled_float16_values_keep_their_digits(tmp_path):
+    new = np.random.default_rng(0).normal(size=3000).astype("f2").astype("f4") * np.float32(2**-30)
+    joint = average(tmp_path, {"w": 0 * new}, [{"w": new}] * 3)["w"]
+    assert joint == pytest.approx(new, rel=2**-11, abs=0)
 
 
 def test_the_dither_repeats_but_depends_on_the_whole_reply(tmp_path, opened):
@@ -250,3 +290,14 @@ def test_that_scale_keeps_the_digits_of_a_small_spread(mean, spread):
     variance = sum((value - centre) ** 2 for value in exact) / len(exact)
     found = [*map(float, read_scale(*sum_scale(values), len(values)))]
     assert found == pytest.approx([float(centre), float(variance)], rel=1e-13, abs=0)
+
+
+@pytest.mark.parametrize("largest", [1, 31.9, 1e6])
+def test_cross_products_are_exact_and_do_not_show_how_the_sites_share_the_rows(largest):
+    x = np.random.default_rng(0).uniform(-1, 1, (5000, 3)) * [1e-9, 1, largest]
+    x[:2500, 2] = largest
+    columns = [[round(Fraction(value) * 2**60) for value in column] for column in x.T]
+    exact = [math.sumprod(columns[a], columns[b]) << 8 for a in range(3) for b in range(a + 1)]
+    for cut in (0, 1, 2003):
+        parts = cross_products(x[:cut]), cross_products(x[cut:])
+        assert [*map(sum, zip(*parts, strict=True))] == exact

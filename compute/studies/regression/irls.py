@@ -4,13 +4,13 @@ from collections.abc import Iterator
 from dataclasses import dataclass, fields, replace
 from functools import partial
 from math import lgamma, log
-from operator import mul
-from typing import Annotated, Final, Protocol
+from typing import Annotated, Protocol
 
 import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.studies.regression import leverage, newton
+from compute.studies.regression.cross_products import cross_products
 from compute.studies.regression.design import (
     Design,
 )
@@ -18,9 +18,6 @@ from compute.studies.regression.formula import ModelFormula
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 from p2p_aios.codec.limits import Size
-
-_BLOCK_ROWS: Final = 2048
-"""The rows of one QR decomposition, which then stays in the processor's cache."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,14 +182,3 @@ def _logistic(y: Float64s, eta: Float64s) -> tuple[Float64s, Float64s, Float64s]
 def _saturated_likelihood(y: Float64s) -> float:
     counts = zip(*np.unique(y[y > 0], return_counts=True), strict=True)
     return float(sum(rows * (k * log(k) - k - lgamma(k + 1)) for k, rows in counts))
-
-
-def cross_products(x: Float64s) -> list[int]:
-    """The lower triangle of XᵀX. In floats it would lose twice the digits that nearly collinear
-    columns cost. So X is reduced to the R of its QR decomposition, and RᵀR is taken in integers."""
-    r = np.zeros((x.shape[1], x.shape[1]))
-    for start in range(0, len(x), _BLOCK_ROWS):
-        r[:] = np.linalg.qr(np.vstack([r, x[start : start + _BLOCK_ROWS]]), mode="r")
-    unit = 2.0 ** (newton.FRACTION_BITS // 2)
-    columns = [[round(v * unit) for v in row[: k + 1]] for k, row in enumerate(r.T.tolist())]
-    return [sum(map(mul, a, b)) for a in columns for b in columns[: len(a)]]

@@ -17,7 +17,7 @@ import numpy as np
 from compute.exact.quantize import Float64s, Int64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
 from compute.studies.quality.accepting import ACCEPT_REPEATS
-from compute.studies.regression.irls import cross_products
+from compute.studies.regression.cross_products import cross_products
 from compute.studies.regression.newton import FRACTION_BITS
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows

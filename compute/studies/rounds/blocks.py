@@ -3,7 +3,7 @@
 The smallest arrays, where statistics of very different sizes lie side by side, get integers that
 are wide enough for every float32. The others use block floating point: the survey finds a scale
 for each block, and a value then takes one lane of 32 bits, or two if its change is large.
-Both are finer than the values, so each gets a `dither`.
+Both are finer than the values, so `dither` hides their grid.
 """
 
 import math
@@ -17,7 +17,7 @@ import numpy as np
 from compute.exact.quantize import Float64s, Int32s
 from compute.flower.array_files import ArrayFile, ArrayForm
 from compute.privacy.discrete import RandomBytes
-from compute.studies.rounds.dither import draw_below
+from compute.studies.rounds.dither import Grid, draw_below, draw_offsets, plan_disguise
 
 BLOCK_VALUES: Final = 1 << 16
 ERROR_BITS: Final = 24
@@ -59,7 +59,7 @@ class BlockScale:
     shares: int
     """Of all sites, in fixed point."""
     error: float
-    """The most by which these integers move the mean, beside the dither."""
+    """The most by which these integers move the mean, beside what `dither` does."""
     lanes: int = 0
     """For each value. An exact block has none, and is added as a vector of wide integers."""
     shift: int = 0
@@ -74,10 +74,31 @@ class BlockScale:
             is_lost &= new[small] != old[small]
         return min(int(is_lost.sum()), LOST_MIN)
 
-    def to_lanes(self, old: Float64s, new: Float64s, share: float, offsets: Float64s) -> Int32s:
-        """offsets: the dither. It is added last, because a float64 has no room for its own."""
-        units = (new - old if self.sends_changes else new) + offsets
-        units *= math.ldexp(fix_share(share) / self.shares, self.shift)
+    def to_wide(
+        self, old: Float64s, new: Float64s, share: float, grid: Grid, chance: RandomBytes
+    ) -> list[int]:
+        """The dither reaches every integer, so that no term is a multiple of a share."""
+        weight = fix_share(share)
+        widths, rounded, parts = plan_disguise(grid, old, new, weight / self.shares)
+        reaches = (_fix_value(width) * weight for width in widths)
+        terms = [
+            _fix_value(value) * weight + draw_below(reach, chance) - reach // 2
+            for value, reach in zip(new, reaches, strict=True)
+        ]
+        for place, part in zip(rounded, parts, strict=True):
+            terms[place] = _fix_value(old[place]) * weight + _fix_value(part) * self.shares
+        return terms
+
+    def to_lanes(
+        self, old: Float64s, new: Float64s, share: float, grid: Grid, chance: RandomBytes
+    ) -> Int32s:
+        part = fix_share(share) / self.shares
+        widths, rounded, parts = plan_disguise(grid, old, new, part)
+        units = draw_offsets(widths, chance)
+        units += new - old if self.sends_changes else new
+        units *= part
+        units[rounded] = parts if self.sends_changes else parts + old[rounded] * part
+        units *= math.ldexp(1, self.shift)
         np.rint(units, out=units)
         if self.lanes == 1:
             return units.astype(np.int32)
@@ -95,13 +116,8 @@ class BlockScale:
         return np.array([value / (self.shares << _VALUE_POINT) for value in total])
 
 
-def to_wide(new: Float64s, share: float, widths: Float64s, chance: RandomBytes) -> list[int]:
-    """widths: of the dither. It reaches every integer, so no term is a multiple of a share."""
-    weight, terms = fix_share(share), []
-    for value, width in zip(new, widths, strict=True):
-        term, reach = (round(math.ldexp(it, _VALUE_POINT)) * weight for it in (value, width))
-        terms.append(term + draw_below(reach, chance) - reach // 2)
-    return terms
+def _fix_value(value: float) -> int:
+    return round(math.ldexp(value, _VALUE_POINT))
 
 
 def fix_share(share: float) -> int:

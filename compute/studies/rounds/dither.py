@@ -1,12 +1,14 @@
-"""Undoes the rounding of a site's values, so that a weighted total cannot be split.
+"""Hides the grid of a site's values, so that a weighted total cannot be split.
 
 Values lie on a grid, that of their type, and shares are whole numbers. So an exact total of two
-sites is nA·a + nB·b, which modulo nA + nB gives a - b, and then both. Each site therefore moves
-each value that it has changed to a secret, uniform place among the numbers that round to it
-(non-subtractive dither). The total is then what training without any rounding could have given.
+sites is nA·a + nB·b, which modulo nA + nB gives a - b, and then both. A site has two remedies:
 
-A mean moves by less than half a step of the grid, however many sites there are. So a value on
-which all sites agree comes back to the bit, and no small change is lost on average.
+- It *dithers*: it moves a changed value to a secret, uniform place among the numbers that round to
+  it. That moves a mean by less than half a step, however many sites there are. So a value on which
+  all sites agree rounds back to itself, and no change of a single step is lost, as float16 and
+  integers need. But many rounds that repeat a small change average the dither away.
+- So it *rounds* its part of the mean to the grid where a float32 or float64 has changed little.
+  That needs no secret and shows the same in every round, but costs half a step for each site.
 
 The secret is the hash of the site's whole reply. So the same training gives the same bits, in a
 trial and at real sites, and a repeated upload shows nothing new. A partner who can guess the
@@ -29,6 +31,8 @@ _EXPONENT_MASK: Final = np.uint64(0x7FF << 52)
 _JUST_BELOW_ONE: Final = 1 - 2.0**-53
 _WIDTH: Final = 1 - 2.0**-16
 """Of the dither, in steps. The rest is room for the rounding of the lanes."""
+_ROUNDED_STEPS: Final = 4096
+"""The dither's error falls to a hundredth of a step in 2,000 rounds, which tells little of more."""
 _EXPONENTS_MIN: Final = 4
 """Whole numbers end at the last bit of a narrow float in one binade, and its own values in all."""
 
@@ -38,6 +42,16 @@ class Grid(NamedTuple):
 
     mantissa_bits: int
     step_min: float
+
+    @property
+    def is_fine(self) -> bool:
+        """Whether a mean can be off by some steps without harm."""
+        return self.mantissa_bits >= FLOATS["f4"].mantissa_bits and self != WHOLE
+
+    @property
+    def undithered_steps(self) -> float:
+        """The largest change that gets no dither. No value moves by more than so many steps."""
+        return _ROUNDED_STEPS if self.is_fine else 0.5
 
     def find_steps(self, values: Float64s) -> Float64s:
         """The distance from each value to its neighbour towards zero."""
@@ -75,22 +89,37 @@ class Dither:
         """NumPy has no bfloat16, so an array may have a coarser grid than its type."""
         for name, form in file.forms.items():
             grid = FLOATS.get(form.kind, WHOLE)
-            if name in narrow and narrow[name][0] in proven:
-                grid = narrow[name][0]
+            narrower, exponents = narrow.get(name, (grid, 0))
+            if narrower in proven and exponents > 1:  # Its values may have been scaled.
+                grid = narrower._replace(step_min=grid.step_min)
             self.grids[name] = grid._replace(step_min=max(grid.step_min, step_min))
 
     def open_stream(self, purpose: str) -> RandomBytes:
         return secret_stream(hashlib.sha256(self._secret + purpose.encode()).digest())
 
 
-def find_widths(grid: Grid, old: Float64s, new: Float64s) -> Float64s:
-    """How wide each value's dither is. A value that the site has left alone gets none."""
-    steps, changes = grid.find_steps(new), new - old
-    np.abs(changes, out=changes)
-    changes *= 2
-    steps[changes <= steps] = 0
+class Disguise(NamedTuple):
+    """What a site does to each value of a block. One that it has left alone stays exact."""
+
+    widths: Float64s
+    """Of the dither, or 0."""
+    rounded: NDArray[np.intp]
+    """The places of the values that are rounded instead."""
+    parts: Float64s
+    """The site's part of the mean change at these places."""
+
+
+def plan_disguise(grid: Grid, old: Float64s, new: Float64s, part: float) -> Disguise:
+    """part: the site's share over that of all sites."""
+    steps, sizes = grid.find_steps(new), new - old
+    np.abs(sizes, out=sizes)
+    sizes *= 1 / grid.undithered_steps
+    places = np.flatnonzero(sizes <= steps)
+    rounded = places[: len(places) if grid.is_fine else 0]
+    changes, quanta = new[rounded] - old[rounded], steps[rounded]
+    steps[places] = 0
     steps *= _WIDTH
-    return steps
+    return Disguise(steps, rounded, np.rint(changes / quanta * part) * quanta)
 
 
 def draw_offsets(widths: Float64s, chance: RandomBytes) -> Float64s:

@@ -19,7 +19,6 @@ from compute.flower.array_files import ArrayFile, ArrayForm, ArrayWriter
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rounds import blocks
 from compute.studies.rounds.blocks import ArrayBlock, BlockScale, zero_infinite
-from compute.studies.rounds.dither import FLOATS, WHOLE, draw_offsets, find_widths
 from compute.studies.rounds.optimizers import JointOptimizer, find_measured
 from compute.studies.rounds.survey import ArrayVotes, TrainedArrays
 from p2p_aios.errors import Invalid
@@ -62,14 +61,11 @@ class Averaging:
             old = zero_infinite(scale.block.read(self.weights))
             new = zero_infinite(trained.read(scale.block))
             vector.append(scale.count_lost(old, new))
-            grid, floats = trained.find_grid(scale.block), self.votes[scale.block.name].floats
-            # Beside another site's floats, the mean of integers is not rounded.
-            widths = find_widths(FLOATS[floats] if floats and grid == WHOLE else grid, old, new)
-            chance = trained.open_stream("mean", scale.block)
+            grid, chance = trained.find_grid(scale.block), trained.open_stream("mean", scale.block)
             if scale.block.is_exact:
-                wide += blocks.to_wide(new, share, widths, chance)
+                wide += scale.to_wide(old, new, share, grid, chance)
                 continue
-            waiting.append(scale.to_lanes(old, new, share, draw_offsets(widths, chance)))
+            waiting.append(scale.to_lanes(old, new, share, grid, chance))
             if (count := count + len(waiting[-1])) >= CHUNK_VALUES:
                 lanes = np.concatenate(waiting)
                 waiting, count = [lanes[CHUNK_VALUES:]], count - CHUNK_VALUES
@@ -110,6 +106,10 @@ class MeanArrays:
 
         Where an old value is not finite, the mean stands in for it.
         """
+        for block, old, mean in self._read_unrounded(name):
+            yield block, old, mean if self.floats_of(name) else np.rint(mean)
+
+    def _read_unrounded(self, name: str) -> Iterator[tuple[ArrayBlock, Float64s, Float64s]]:
         for scale, offset in self._places[name]:
             block, old = scale.block, scale.block.read(self.old)
             if block.is_exact:
@@ -117,18 +117,16 @@ class MeanArrays:
             else:
                 total = np.fromfile(self._lanes, "<i4", scale.lanes * block.count, offset=offset)
                 mean = scale.from_lanes(zero_infinite(old), total)
-            if not self.floats_of(name):
-                mean = np.rint(mean)
             is_finite = np.isfinite(old)
             yield block, (old if is_finite.all() else np.where(is_finite, old, mean)), mean
 
     def list_rounded(self) -> list[str]:
-        """Name the arrays of integers that have changed, except for counters."""
+        """Name the arrays of integers that some site has changed, except for counters."""
         return [
             name
             for name in self.names
             if not self.floats_of(name) and self.old.forms[name].size > 1
-            if any((old != mean).any() for _, old, mean in self.read(name))
+            if any((old != mean).any() for _, old, mean in self._read_unrounded(name))
         ]
 
     def write_changes(self, path: Path) -> None:

@@ -123,7 +123,7 @@ class Survey:
     def _inspect(
         self, block: ArrayBlock, trained: TrainedArrays, vote: ArrayVotes
     ) -> tuple[tuple[float, float], ArrayVotes]:
-        """Bound a block's values and changes with their dither, and add to its array's vote."""
+        """Bound a block's values and changes in their disguise, and add to its array's vote."""
         old, new = block.read(self._weights), trained.read(block)
         where = f"in round {self._number}, a value of {quoted(block.name)}"
         if not np.isfinite(_largest(old) + _largest(new)):
@@ -141,8 +141,9 @@ class Survey:
             why = "is beyond ±3.4e38, the most that a study can average"
             raise Invalid("update_diverged", f"{where} {why}")
         change = _largest(new - old)
-        dither = min(change, trained.find_grid(block).find_steps(np.array([largest]))[0] / 2)
-        return (largest + dither, change + dither), vote
+        grid = trained.find_grid(block)
+        moved = min(change, grid.find_steps(np.array([largest]))[0] * grid.undithered_steps)
+        return (largest + moved, change + moved), vote
 
 
 def _largest(values: Float64s) -> float:
@@ -155,6 +156,9 @@ def check_alike(votes: Mapping[str, ArrayVotes], trained: int) -> None:
     for name, vote in votes.items():
         if vote.returned not in (0, trained):
             raise _unfit(f"only some sites return {quoted(name)}; all must return the same arrays")
+        if 0 < vote.float16 + vote.float32 + vote.float64 < trained:
+            # The dither of a whole step would stay in a mean that is not rounded.
+            raise _unfit(f"only some sites return integers in {quoted(name)}; all or none must")
         if vote.keeps_infinite and vote.replaces_infinite:
             why = f"the infinite or NaN values of {quoted(name)} must all stay, or all be replaced"
             raise _unfit(why)

@@ -78,6 +78,10 @@ def test_a_mean_of_integers_is_rounded_and_the_result_says_so(size):
     assert warning.startswith("'counts' has integers, so its means are rounded")
     assert (ours["counts"].dtype, ours["steps"], ours["places"].tolist()) == ("i4", 14, [0, 1, 2])
     assert set(ours["counts"].tolist()) <= {7, 8, 9}
+    ours, (warning,) = average(
+        start, lambda old, site: {**old, "counts": old["counts"] + (not site)}
+    )
+    assert warning.startswith("'counts' has integers")
 
 
 @pytest.mark.parametrize("shares", [(5, 5), (3, 2**48, 0), (1e-4, 0.3, 11), range(1, 65)], ids=len)
