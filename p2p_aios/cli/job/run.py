@@ -253,7 +253,8 @@ def _lasting_id(quote: "BatchQuote") -> Hash | None:
 
 def _tell_quote(quote: "BatchQuote", terms: "BatchTerms") -> None:
     id = _lasting_id(quote)
-    told = quote_fields(quote) | {"batch": id.hex() if id else None}
+    told = quote_fields(quote)
+    told["batch"] = id.hex() if id else None
     if quote.confidential:
         told["confidential"]["workers"] = [*map(format_address, quote.confidential.workers)]
     emit_either(told, *_describe_quote(quote, terms, id))

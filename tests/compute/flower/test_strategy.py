@@ -123,8 +123,8 @@ def test_what_is_rounded_to_zero_is_named(new):
         ({"w": [1, 2]}, r"'w' with the shape that it gets, \(1,\)"),
         ({"secret": [1]}, "some of the arrays that it gets: 'w'.*'best'$"),
         ({}, "some of the arrays"),
-        ({"w": [1]}, "only some sites return 'best'"),
-        ({"w": [1], "best": [1]}, "'best' must all stay"),
+        ({"w": [1.0]}, "only some sites return 'best'"),
+        ({"w": [1.0], "best": [1.0]}, "'best' must all stay"),
     ],
 )
 def test_a_reply_that_has_no_mean_is_refused_with_its_array(reply, words):
