@@ -5,6 +5,8 @@ import re
 import shutil
 from pathlib import Path
 
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
 from compute.sdk.agents import parse_receipt
@@ -17,6 +19,7 @@ from p2p_aios.errors import Invalid
 from tests.releases.packing import missing
 from tests.releases.studied.answers import serving
 from tests.releases.studied.results import RELEASES, unpacked
+from tests.releases.studied.studies import TYPED
 from tests.releases.test_stored_receipts import lasting
 from tests.releases.trained.hub import call
 from tests.releases.trained.user import aios
@@ -80,8 +83,20 @@ def test_the_commands_verify_and_predict_as_they_did(said, name):
     for line, then in said["commands"][name].items():
         kept = {field: then["said"][field] for field in then["said"] if field not in SENTENCES}
         now = run_command(line)
+        if name == "typed" and line.startswith(("model score", "model predict")):
+            assert now["said"] == "cell_unfit"
+            now = run_command(line.replace(TYPED, convert_times()))
         assert missing(with_todays_status(then | {"said": kept}), now) == [], (line, now["said"])
         assert "--key-file" not in line or now["said"]["steps"] > 0
+
+
+def convert_times() -> str:
+    """The changelog's step for a model of 0.14.0, whose features name neither unit nor zone."""
+    table = pq.read_table(TYPED)
+    for name, kind in (("stay", pa.int64()), ("joined", pa.timestamp("us"))):
+        table = table.set_column(table.column_names.index(name), name, table[name].cast(kind))
+    pq.write_table(table, "converted.parquet")
+    return "converted.parquet"
 
 
 @pytest.mark.usefixtures("said")
