@@ -8,26 +8,16 @@ would destroy the table at the other end. Where the right way is not clear, the 
 import logging
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from enum import StrEnum
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.order import PumpOrder
-from p2p_aios.pump.reading.column_links import ColumnLinks, ColumnName, names_column
+from p2p_aios.pump.order import ColumnName, HiddenColumns, Hiding, PumpOrder
+from p2p_aios.pump.reading.column_links import ColumnLinks, names_column
 from p2p_aios.tables.dataset import DataTable
 from p2p_aios.tables.names import listed, quoted
 
 log = logging.getLogger(__name__)
 
 
-class Hiding(StrEnum):
-    """A way to hide a column, by the name of its option."""
-
-    DROP = "drop"
-    HASH = "hash"
-    MASK = "mask"
-
-
-HiddenColumns = Mapping[ColumnName, Hiding]
 _Neighbours = Mapping[ColumnName, Collection[ColumnName]]
 
 

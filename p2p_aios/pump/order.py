@@ -1,6 +1,8 @@
 """What a user asks the pump to read."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
@@ -9,6 +11,19 @@ from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 
 MINUTES_PER_DAY: Final = 24 * 60
+
+
+class Hiding(StrEnum):
+    """A way to hide a column, by the name of its option."""
+
+    DROP = "drop"
+    HASH = "hash"
+    MASK = "mask"
+
+
+ColumnName = tuple[str, str]
+"""The title of a table, and the name of one of its columns."""
+HiddenColumns = Mapping[ColumnName, Hiding]
 
 
 @dataclass(frozen=True, slots=True)

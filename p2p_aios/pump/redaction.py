@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final, cast
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.growth import GrowingSource
-from p2p_aios.pump.hiding import Hiding, name_hidden
-from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.hiding import name_hidden
+from p2p_aios.pump.order import Hiding, PumpOrder
 from p2p_aios.pump.ranges import Bound
 from p2p_aios.pump.reading.sql import SqlSource
 from p2p_aios.pump.source import DataSource, check_columns, open_source

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.growth import limit_growth
-from p2p_aios.pump.hiding import HiddenColumns, follow_links
-from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.hiding import follow_links
+from p2p_aios.pump.order import HiddenColumns, PumpOrder
 from p2p_aios.pump.ranges import Bound, TableKey
 from p2p_aios.pump.reading.column_links import ColumnLinks, read_links
 from p2p_aios.tables.dataset import DataTable, Definition, Omission

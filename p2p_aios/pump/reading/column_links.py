@@ -5,11 +5,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from p2p_aios.pump.order import ColumnName
 from p2p_aios.pump.reading.sql import AskSql, SqlLink
 from p2p_aios.pump.sql_quoting import SQLITE_QUOTED
-
-ColumnName = tuple[str, str]
-"""The title of a table, and the name of one of its columns."""
 
 _TITLE: Final = """(SELECT nspname || '.' || relname FROM pg_class c
   JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = {})"""

@@ -10,6 +10,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from p2p_aios.errors import AiosError
+from p2p_aios.pump.order import HiddenColumns
 from p2p_aios.pump.ranges import Bound, TableKey, condition
 from p2p_aios.pump.sql_quoting import quote_query
 from p2p_aios.tables.dataset import DataColumn, DataTable, Definition, Omission
@@ -17,8 +18,6 @@ from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
     import pyarrow as pa
-
-    from p2p_aios.pump.hiding import HiddenColumns
 
 AskSql = Callable[[str], list[tuple[Any, ...]]]
 """Runs SQL, and returns its rows."""
@@ -152,7 +151,7 @@ class SqlSource:
     """Share of the rows that is read, in millionths."""
     left_out: tuple[Omission, ...] = ()
     definitions: tuple[Definition, ...] = ()
-    hidden: "HiddenColumns" = field(default_factory=dict)
+    hidden: HiddenColumns = field(default_factory=dict)
     """The columns that a `RedactedSource` must hide."""
     bounds: dict[int, dict[Bound | None, Bound | None]] = field(default_factory=dict)
     """For each table: the bound that follows another one."""
