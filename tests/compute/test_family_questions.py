@@ -73,11 +73,12 @@ ALLOWED = {
     },
     "they check options, or keep the rows of a user together": {
         "compute.planning.checks": 1,
-        "compute.planning.persons": 1,
+        "compute.planning.persons": 2,
         "compute.planning.plan": 1,
         "compute.planning.reading": 6,
         "compute.planning.request": 1,
         "compute.planning.steps": 1,
+        "compute.sdk.learning": 1,
         "compute.studies.scoring.attachment": 1,
         "p2p_aios.cli.learn.files": 1,
         "p2p_aios.cli.testnet.train": 1,
