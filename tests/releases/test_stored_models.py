@@ -42,6 +42,8 @@ KINDS = {
     "bare": None,
 }
 """The updates and the masked sums in each round of a folder. None if it has no rounds."""
+ZONED_TABLES = {f"tables/odd-joined-{number}.csv" for number in (17, 18, 19)}
+"""Their times have a zone, unlike those of the training. The releases took them for UTC."""
 
 
 @pytest.fixture(scope="module", params=RELEASES)
@@ -143,7 +145,9 @@ def test_its_models_get_the_card_of_today(models, tmp_path, name, pipeline, word
 @pytest.mark.parametrize("name", KINDS)
 def test_the_commands_give_what_they_gave(models, name):
     for line, result in models[name]["commands"].items():
-        assert missing(result, run_command(line)) == [], f"aios {line}"
+        is_refused = not ZONED_TABLES.isdisjoint(line.split())
+        expected = {"status": 1, "said": "cell_unfit"} if is_refused else result
+        assert missing(expected, run_command(line)) == [], f"aios {line}"
 
 
 @pytest.mark.parametrize("name", [name for name in KINDS if name != "module"])
