@@ -255,7 +255,7 @@ def test_batches_of_one_key_run_at_once_and_each_order_is_approved(net):
 
     async def run(client):
         with pytest.raises(Invalid, match="over the limit"):
-            await batches[0].run(client, key, approve=refuse)
+            await batches[0].run(client, key, BatchTerms(confidential=False), approve=refuse)
         async with trio.open_nursery() as nursery:
             for batch in batches:
                 terms = BatchTerms(part_rows=60, confidential=False)

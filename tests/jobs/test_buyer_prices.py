@@ -85,7 +85,7 @@ def test_a_batch_that_is_always_handed_back_names_the_cause(aios, lose_uploads):
 
 def test_a_single_job_is_refused_for_free_or_says_why_it_came_back(net, aios, workers):
     save_local_data(Path("rows.npz"), LocalData(np.eye(4, dtype=np.float32), np.arange(4) % 2))
-    aios("learn", "base", "--layers", "4,2", "--public")
+    aios("learn", "base", "--layers", "4,2")
     aios("learn", "shard", "rows.npz")
     before = account(net)
     assert "--payment 0.5 would do" in refusal(aios, *EVALUATE, "--payment", "0.4")
