@@ -27,7 +27,7 @@ from tests.node.founders import ALICE
 pytestmark = pytest.mark.slow
 SYSTEMD = Path("/lib/systemd/systemd")
 ODD = 'my "node" 100%n $HOME'
-WAIT_S_MAX = 90
+WAIT_S_MAX = 300  # A new worker compiles its kernels.
 HIDDEN = ("/mnt", "/run", "/tmp", "/var/tmp")
 BOOT = """\
 set -e
