@@ -14,6 +14,7 @@ import pytest
 from compute.batch.api import RequestReader, choose_model
 from compute.planning.training_job import plan_training
 from p2p_aios import jobs
+from p2p_aios.errors import Invalid
 from tests.jobs.buying import account, interrupted
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("aios", "worker")]
@@ -67,6 +68,9 @@ def test_an_open_batch_goes_on_as_it_began(net, capsys):
     assert {*result["prediction"].to_pylist()} <= {"true", "false"}
     advice = re.search(r"with which it has begun.* delete (.*) when", capsys.readouterr().err)
     Path(advice[1]).unlink()
+    with pytest.raises(Invalid, match="'wait' has durations"):
+        buy()
+    NEW.assign(wait=NEW.wait.dt.as_unit("ns").astype("int64")).to_parquet("begun.parquet")
     assert buy()["code"].to_pylist() == NEW.code.tolist()
 
 
