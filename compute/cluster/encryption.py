@@ -11,14 +11,13 @@ import os
 import socket
 import tempfile
 from collections.abc import Iterable, Mapping, MutableMapping
-from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
 from p2p_aios.codec.hosts import parse_host
 from p2p_aios.codec.url import is_loopback
-from p2p_aios.system.addresses import list_addresses
+from p2p_aios.system.addresses import list_addresses, resolve_host
 
 CREDENTIALS_FILE: Final = "aios-ray.pem"
 """In the private folder of a raylet."""
@@ -72,7 +71,7 @@ def locate_head(address: str) -> str:
     if has_user_tls(os.environ):
         return address
     host, _, port = address.rpartition(":")
-    return f"{_resolve(host)}:{port}"
+    return f"{resolve_host(host, socket.AF_INET)}:{port}"
 
 
 def make_credentials(token: bytes, hosts: Iterable[str] = ()) -> bytes:
@@ -93,7 +92,8 @@ def make_credentials(token: bytes, hosts: Iterable[str] = ()) -> bytes:
     issuer = x509.Name.from_rfc4514_string("CN=AIOS Ray authority")
     subject = x509.Name.from_rfc4514_string("CN=AIOS Ray machine")
     given = list(hosts)
-    names = {*given, *map(_resolve, given), *list_addresses(), socket.gethostname(), "localhost"}
+    resolved = (resolve_host(host, socket.AF_INET) for host in given)
+    names = {*given, *resolved, *list_addresses(), socket.gethostname(), "localhost"}
     alternatives = [
         x509.DNSName(name) if (address := parse_host(name)) is None else x509.IPAddress(address)
         for name in sorted(filter(str.isascii, names))
@@ -110,10 +110,3 @@ def make_credentials(token: bytes, hosts: Iterable[str] = ()) -> bytes:
     )
     signed = (draft.sign(authority_key, hashes.SHA256()) for draft in (machine, authority))
     return secret + b"".join(certificate.public_bytes(pem) for certificate in signed)
-
-
-def _resolve(host: str) -> str:
-    """Ray needs IPv4. A name without an address stays as it is."""
-    with suppress(OSError, UnicodeError):
-        return socket.gethostbyname(host)
-    return host

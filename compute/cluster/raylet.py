@@ -208,17 +208,9 @@ class Raylet:
         node_ip = self._config.node_ip
         place = (f"--node-ip-address={node_ip}", f"--node-name={node_ip}")
         self._write_credentials()
-        located = (
-            [
-                f"--address={locate_head(self._head)}"
-                if word == f"--address={self._head}"
-                else word
-                for word in self._arguments
-            ]
-            if self._head
-            else self._arguments
-        )
-        arguments = ("--block", *located, *place, *port_arguments())
+        others = (word for word in self._arguments if not word.startswith("--address="))
+        head = [f"--address={locate_head(self._head)}"] if self._head else []
+        arguments = ("--block", *head, *others, *place, *port_arguments())
         ray = python_command("compute.cluster.ray_start", *arguments)
         bound_log(self._config.log_file)
         self._log_start = size_of(self._config.log_file)
@@ -376,7 +368,9 @@ class HeadContact:
         while True:
             try:
                 await trio.to_thread.run_sync(
-                    self._check,
+                    check_protection,
+                    self._address,
+                    self._token_file,
                     abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
                 )
             except (Invalid, Unavailable) as fault:
@@ -392,9 +386,6 @@ class HeadContact:
             else:
                 self._was_admitted = True
                 return
-
-    def _check(self) -> None:
-        check_protection(self._address, self._token_file)
 
 
 async def run_until_signalled(work: Callable[[], Awaitable[None]]) -> None:

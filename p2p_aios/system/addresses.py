@@ -25,11 +25,11 @@ def is_this_machine(host: str) -> bool:
     return address.is_loopback or address.is_unspecified or str(address) in list_addresses()
 
 
-def resolve_host(host: str) -> str:
+def resolve_host(host: str, family: socket.AddressFamily = socket.AF_UNSPEC) -> str:
     """The first IP address of a name. An address, or a name without one, stays as it is."""
     if parse_host(host) is None:
         with suppress(OSError, UnicodeError):
-            return str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
+            return str(socket.getaddrinfo(host, None, family, socket.SOCK_STREAM)[0][4][0])
     return host
 
 
