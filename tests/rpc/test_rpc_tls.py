@@ -5,13 +5,16 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
+import httpx2
 import pytest
 import trio
+from starlette.responses import PlainTextResponse
 
 from p2p_aios.crypto.certificate import make_certificate
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc import server
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.http.access import SameSite
 from p2p_aios.rpc.http.listening import open_listeners
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.explorer import serve_explorer
@@ -93,6 +96,23 @@ async def test_programs_on_the_machine_of_the_node_need_no_tls(tmp_path):
             url = served.url.replace("https", "http")
             async with Client(url) as client:
                 assert (await client.status()).height == 0
+
+
+@pytest.mark.parametrize(
+    ("url", "status"),
+    [
+        ("http://rebound.test", 403),
+        ("https://node.test", 200),
+        ("http://proxy.test", 200),
+        ("http://192.0.2.1", 200),
+        ("http://localhost", 200),
+    ],
+)
+async def test_an_open_node_takes_an_unknown_name_only_with_tls(url, status):
+    """Its own machine needs no TLS, so a page there could reach it by DNS rebinding."""
+    app = SameSite(PlainTextResponse("ok"), is_loopback=False, urls=["https://proxy.test/aios"])
+    async with httpx2.AsyncClient(transport=httpx2.ASGITransport(app)) as http:
+        assert (await http.get(url)).status_code == status
 
 
 async def test_a_renewed_certificate_is_used_and_half_of_one_is_not(tmp_path):

@@ -10,6 +10,7 @@ from starlette.datastructures import Headers
 from starlette.requests import HTTPConnection
 from starlette.types import ASGIApp, Receive, Scope, Send
 
+from p2p_aios.codec.hosts import parse_host
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
@@ -133,20 +134,25 @@ class SameSite:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers = Headers(scope=scope)
-        host = headers.get("host", "").lower()
         is_public = scope.get("method") in _READING and scope["path"].startswith("/ipfs/")
         fault: Invalid | None = None
-        is_named = is_loopback(host_name(host)) or host_name(host) in self._names
-        if self._is_loopback and not is_named and scope["path"] not in _PROBES:
-            fault = Invalid(
-                "host_wrong", "this node answers to 127.0.0.1, [::1] and localhost only"
-            )
+        if not self._answers_to(headers, scope["scheme"]) and scope["path"] not in _PROBES:
+            why = "under this name, the node needs an entry in rpc.urls; or call it at 127.0.0.1"
+            fault = Invalid("host_wrong", why)
         elif is_cross_site(headers) and not is_public:
             fault = Invalid("origin_wrong", "requests from pages of other sites are refused")
         if fault is None:
             await self._app(scope, receive, send)
         else:
             await refuse(fault)(scope, receive, send)
+
+    def _answers_to(self, headers: Headers, scheme: str) -> bool:
+        """A page can point its own name at this machine (DNS rebinding), but not with TLS."""
+        name = host_name(headers.get("host", "").lower())
+        if is_loopback(name) or name in self._names:
+            return True
+        is_proven = scheme in ("https", "wss") or parse_host(name) is not None
+        return is_proven and not self._is_loopback
 
 
 def is_cross_site(headers: Headers) -> bool:
