@@ -6,6 +6,7 @@ all send the same, the total is a multiple of both.
 A site rounds each value times its weight to seven digits, which is no finer than a float32. An
 exact total would show each site's value: the loss modulo the others' examples, and the accuracy by
 the rounding error of its division. A dither would need a secret, which one accuracy does not hold.
+A result gets five digits, since the rounding errors of a known metric would tell the weights.
 """
 
 import json
@@ -60,6 +61,11 @@ def measure_metrics(weight: float, metrics: Mapping[str, Any]) -> list[int]:
 
 def _weigh(value: float, weight: float) -> int:
     return round(Fraction(_TERMS.multiply(Decimal(value), Decimal(weight))) * _ONE)
+
+
+def round_mean(mean: float | None) -> float | None:
+    """Give a mean the digits that a result may show."""
+    return None if mean is None else float(f"{mean:.5g}")
 
 
 def average_metrics(total: Sequence[int]) -> MetricMeans:

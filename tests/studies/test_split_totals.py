@@ -14,7 +14,7 @@ import pandas as pd
 import pytest
 
 from compute.flower.array_files import write_arrays
-from compute.flower.metrics import average_metrics, measure_metrics
+from compute.flower.metrics import average_metrics, measure_metrics, round_mean
 from compute.privacy.sums import weigh_update
 from compute.studies.kinds.fedavg.algorithm import ALGORITHM
 from compute.studies.regression.cross_products import cross_products
@@ -69,7 +69,7 @@ def is_dithered(request, monkeypatch):
     """Without the dither the split must succeed, or these tests would show nothing."""
     if request.param == "plain":
         monkeypatch.setattr(dither, "_WIDTH", 0.0)
-        monkeypatch.setattr(dither.Grid, "is_fine", False)
+        monkeypatch.setattr(dither, "_ROUNDED_STEPS", 0)
     return request.param == "dithered"
 
 
@@ -127,7 +127,7 @@ def test_a_partner_cannot_split_the_arrays(tmp_path, opened, is_dithered, grid, 
     found = np.mean((a == changes[0]) & (b == changes[1]))
     assert found < GUESSED_MAX if is_dithered else found > 0.5
     errors = moved - np.average(changes, 0, SHARES)
-    assert np.abs(errors).max() <= (len(SHARES) if GRIDS[grid][1] == 23 else 1) / 2
+    assert np.abs(errors).max() <= (len(SHARES) / 2 + 40 / 64 if GRIDS[grid][1] == 23 else 1 / 2)
     assert abs(errors.mean()) < 0.02
     assert joint.dtype == old.dtype
 
@@ -220,6 +220,58 @@ def test_a_partner_cannot_split_larger_changes_of_float32(tmp_path, opened, is_d
     assert found < GUESSED_MAX if is_dithered else found > 0.5
 
 
+def as_bfloat16(values):
+    bits = np.asarray(values, "f4").view("u4")
+    return ((bits + 0x8000) & 0xFFFF0000).view("f4")
+
+
+def hide_narrow(case, size):
+    """The old values, their steps, and those of each site, which are all in a narrow float."""
+    chance = np.random.default_rng(0)
+    if case == "subnormal float16":
+        replies = chance.normal(0, 2e-6, (3, size)).astype("f2").astype("f4")
+        return np.zeros(size, "f4"), 2.0**-24, replies
+    old = as_bfloat16(chance.uniform(1.3, 1.7, size))
+    replies = as_bfloat16(old + chance.uniform(-0.3, 0.3, (3, size)))
+    if case == "beside float32":
+        replies[:, -size // 4 :] = chance.normal(size=(3, size // 4))
+    return old, 2.0**-7, replies
+
+
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+@pytest.mark.parametrize("case", ["one binade", "beside float32", "subnormal float16"])
+def test_a_narrow_float_is_found_whatever_its_values_are(tmp_path, opened, is_dithered, case, size):
+    old, step, replies = hide_narrow(case, size)
+    frozen = {"other": draw_weights("float16 in float32", 70_001)[0]} if "float16" in case else {}
+    average(tmp_path, {"w": old, **frozen}, [{"w": reply, **frozen} for reply in replies])
+    moved, narrow = (opened[0][1][:size] - old) / step, slice(size // 2)
+    changes = (replies.astype(float) - old) / step
+    a, b = split(moved * sum(SHARES) - SHARES[2] * changes[2], *SHARES[:2])
+    found = np.mean(((a == changes[0]) & (b == changes[1]))[narrow])
+    assert found < GUESSED_MAX if is_dithered else found > 0.5
+    if case == "beside float32":
+        errors = (moved - np.average(changes, 0, SHARES))[-size // 4 :] * step
+        assert np.quantile(np.abs(errors), 0.99) < 1e-6
+
+
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+@pytest.mark.parametrize("case", ["equal changes", "cast", "unused rows"])
+def test_changes_that_a_partner_knows_do_not_tell_the_exact_rows(tmp_path, opened, case, size):
+    """Weight decay changes the weights of a dead unit alike at all sites."""
+    chance, known = np.random.default_rng(0), slice(size // 2)
+    old, steps, _ = draw_weights("float32", size)
+    replies = np.array([old + chance.integers(-500, 501, size) * steps] * 3, "f4")
+    if case == "cast":
+        replies = as_bfloat16([old] * 3)
+    elif case == "unused rows":
+        replies[:, known], replies[:, known.stop :] = old[known], 9 - old[known.stop :]
+    for moved in (0, 1):
+        shares = SHARES[0] + moved, SHARES[1] - moved, SHARES[2]
+        average(tmp_path / str(moved), {"w": old}, [{"w": reply} for reply in replies], shares)
+    first, second = (mean[known] for _, mean in opened)
+    assert np.mean(first == second) > 0.99  # A cast down to a power of two is dithered.
+
+
 def test_scaled_float16_values_keep_their_digits(tmp_path):
     new = np.random.default_rng(0).normal(size=3000).astype("f2").astype("f4") * np.float32(2**-30)
     joint = average(tmp_path, {"w": 0 * new}, [{"w": new}] * 3)["w"]
@@ -250,6 +302,16 @@ def test_a_partner_cannot_split_a_loss_of_float32():
     a, b = split(means / step * sum(SHARES[:2]), *SHARES[:2])
     assert np.mean((a == losses[:, 0]) & (b == losses[:, 1])) < GUESSED_MAX
     assert means == pytest.approx(np.average(losses * step, 1, SHARES[:2]), rel=5e-7)
+
+
+def test_a_published_learning_rate_does_not_show_how_the_sites_share_the_rows():
+    rates = [0.01 * (1 + math.cos(math.pi * number / 20)) / 2 for number in range(20)]
+    shown = [
+        [round_mean(add_metrics([rate] * 2, (rows, 5103 - rows))) for rate in rates]
+        for rows in range(2000, 2020)
+    ]
+    assert len({*map(tuple, shown)}) <= 4
+    assert shown[0] == pytest.approx(rates, rel=5e-5)
 
 
 def test_an_accuracy_shows_only_the_sum_of_the_correct_examples():

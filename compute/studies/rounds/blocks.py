@@ -17,7 +17,8 @@ import numpy as np
 from compute.exact.quantize import Float64s, Int32s
 from compute.flower.array_files import ArrayFile, ArrayForm
 from compute.privacy.discrete import RandomBytes
-from compute.studies.rounds.dither import Grid, draw_below, draw_offsets, plan_disguise
+from compute.studies.rounds.dither import draw_below, draw_offsets, plan_disguise
+from compute.studies.rounds.grids import Grid
 
 BLOCK_VALUES: Final = 1 << 16
 ERROR_BITS: Final = 24
@@ -31,6 +32,7 @@ WIDE_BITS: Final = 448
 """Holds a value times a share of up to 2^48, both in fixed point."""
 LOST_MIN: Final = 2
 """Among millions of ordinary weights, a single one is next to zero by chance."""
+_SHRINKING: Final = 16
 _SHARE_POINT: Final = 64
 _VALUE_POINT: Final = 192
 _LANE_BITS: Final = 32
@@ -158,8 +160,9 @@ def choose_scales(
         if block.is_exact:
             yield BlockScale(block, shares, math.ldexp(1, -_VALUE_POINT - 1))
             continue
-        # A variance that falls from 1 to 1e-9 would drown in its change.
-        size = min(of_values, of_changes)
+        # A variance that falls from 1 to 1e-9 would drown in its change. Otherwise changes are
+        # sent, because the rounding errors of known values would tell a site's share.
+        size = of_values if _SHRINKING * of_values < of_changes else of_changes
         exponent = (size // shares).bit_length() - _VALUE_POINT  # The mean is below 2^exponent.
         # Two more bits hold the sign, and the half unit by which each site rounds.
         wanted = max(0, exponent) + ERROR_BITS + (sites - 1).bit_length() + 2

@@ -13,7 +13,8 @@ from compute.privacy.discrete import RandomBytes
 from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rounds import blocks
 from compute.studies.rounds.blocks import ArrayBlock, BlockScale
-from compute.studies.rounds.dither import Dither, Grid
+from compute.studies.rounds.dither import Dither, count_rounded_steps
+from compute.studies.rounds.grids import Grid
 from compute.studies.rounds.training import LocalReply
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -57,8 +58,7 @@ class TrainedArrays:
             if file.forms[given].shape != (shape := weights.forms[name].shape):
                 why = f"train must return {quoted(name)} with the shape that it gets, {shape}"
                 raise _unfit(why)
-        context = " ".join([float(reply.share).hex(), *(hex(value) for value in reply.sums)])
-        self._dither = Dither(file, context.encode(), reply.step)
+        self._dither = Dither(file, reply.share, reply.step)
 
     def find_grid(self, block: ArrayBlock) -> Grid:
         return self._dither.grids[self._given[block.name]]
@@ -142,7 +142,7 @@ class Survey:
             raise Invalid("update_diverged", f"{where} {why}")
         change = _largest(new - old)
         grid = trained.find_grid(block)
-        moved = min(change, grid.find_steps(np.array([largest]))[0] * grid.undithered_steps)
+        moved = min(change, grid.bound_step(largest) * count_rounded_steps(grid))
         return (largest + moved, change + moved), vote
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from compute.flower.metrics import METRIC_LAYOUT, measure_metrics
+from compute.flower.metrics import METRIC_LAYOUT, measure_metrics, round_mean
 from compute.studies.algorithm import StudyFacts
 from compute.studies.kinds.flower.phases import PHASES, read_totals, require_enough, show_phase
 from compute.studies.kinds.flower.plan import FlowerSettingsV3, make_optimizer
@@ -88,7 +88,10 @@ class AppTraining:
         for name, of_round in self._list_phases(number).items():
             means, said = show_phase(name, phases[name], rules)
             examples = round(phases[name].weight) if is_whole else None
-            metrics += (RoundMetric(of_round, name, *pair, examples) for pair in means)
+            metrics += (
+                RoundMetric(of_round, name, metric, round_mean(mean), examples)
+                for metric, mean in means
+            )
             warnings += said
         self._check_room(earlier, len(metrics))
         train = phases["train"]
