@@ -67,7 +67,7 @@ def note_persons(
                     f"{test.path} shares {count:,} of its values of {quoted(person)} with "
                     f"{site.path}; if these are the same persons, {harm}the scores are too good"
                 )
-                if wishes.person and not wishes.accept:
+                if not wishes.accept:
                     way = f"Remove them from --test, or if they are others, give {ACCEPT_REPEATS}"
                     raise Invalid("persons_repeated", f"{said}. {way}")
                 yield said

@@ -74,11 +74,14 @@ def test_an_epsilon_for_persons_with_several_rows_is_refused(person):
     assert f"not for a person: one '{PERSON}' has up to 6 rows" in private
 
 
-def test_test_rows_of_named_persons_who_also_train_are_refused():
-    site, test = visits(0, 50), visits(45, 60)
-    with pytest.raises(Invalid, match=r"persons_repeated.*shares 5 of.*--accept repeated-ids"):
-        told(site, test, person=PERSON)
-    assert "shares 5 of" in told(site, test, person=PERSON, accept="repeated-ids")
+@pytest.mark.parametrize("wishes", [{"person": PERSON}, {}], ids=str)
+@pytest.mark.parametrize("rows", [50, 300])
+def test_test_rows_of_persons_who_also_train_are_refused(wishes, rows):
+    site, test = visits(0, 50)[:rows], visits(45, 60)
+    shared = f"shares 5 of its values of '{PERSON}' with table 1"
+    with pytest.raises(Invalid, match=f"persons_repeated.*{shared}.*--accept repeated-ids"):
+        told(site, test, **wishes)
+    assert shared in told(site, test, **wishes, accept="repeated-ids")
 
 
 @pytest.mark.parametrize("person", [PERSON, None])
@@ -88,12 +91,10 @@ def test_the_card_is_told_of_persons_with_several_test_rows(person):
 
 
 def test_the_user_is_told_what_repeated_persons_mean():
-    site, test = visits(0, 50), visits(45, 60)
+    site = visits(0, 50)
     assert "either all learned or all held back" in told(site)
     assert "both learned and held back" in told(visits(0, 3))
-    assert "shares 5 of" in told(site.drop_duplicates(PERSON), test)
     assert "too good" not in told(site, person=PERSON)
-    assert f"shares 5 of its values of '{PERSON}' with table 1" in told(site, test)
     with pytest.raises(Invalid, match="--person in place of --per"):
         told(site, per=PERSON)
 
