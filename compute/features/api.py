@@ -56,6 +56,7 @@ from compute.features.identifiers import (
     may_number_persons,
     names_amount,
     names_persons,
+    names_thing,
     numbers_persons,
     why_named,
 )
@@ -85,6 +86,7 @@ from compute.features.summary import (
     ColumnSummary,
     RowClues,
     TableSummary,
+    name_words,
     ordered,
     summarize,
 )

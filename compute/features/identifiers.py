@@ -126,6 +126,11 @@ def is_code(column: ColumnSummary) -> bool:
     return is_id or column.is_named(_POSTCODE) or _is_padded(column)
 
 
+def names_thing(name: str) -> bool:
+    """Whether a column's name says that many rows share each code, as `site_id` does."""
+    return bool(_THING.search(name_words(name)))
+
+
 def names_amount(name: str) -> bool:
     """Whether a column's name says that its numbers measure something, as `salary` does."""
     return bool(_MEASURE.search(name_words(name)))

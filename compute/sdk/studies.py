@@ -24,6 +24,7 @@ from compute.sdk.study_progress import fetch_study, follow_study
 from compute.sdk.study_rounds import WAIT_S, check_quorum, check_room, upload_start
 from compute.studies.algorithm import Algorithm
 from compute.studies.cohort import read_cohort
+from compute.studies.derived.identifiers import refuse_serials
 from compute.studies.derived.ordering import Definitions, order_cohort
 from compute.studies.options import Several, check_given
 from compute.studies.protocol import message_bytes_needed, steps_asked
@@ -124,7 +125,7 @@ def order_study(
 ) -> StudyOrder:
     """An order for the newest version of an algorithm. options: those of its kind.
 
-    accept: the columns that may differ between the sites, and `repeated-ids` for independent rows.
+    accept: the columns whose findings do not end the study, `repeated-ids` and `empty-sites`.
     Raises Invalid for all that can be refused without rows or a node.
     """
     algorithm = find_algorithm(find_kind(name).versions[-1])
@@ -139,6 +140,7 @@ def order_study(
     order = StudyOrder(algorithm.kind, *asked, purpose, table, options, start)
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
     cohort = add_accepted(order_cohort(where, derive, order.needs, options), accept, order.needs)
+    refuse_serials(read_cohort(cohort))
     has_persons = options.get("person") and REPEATED_IDS not in read_cohort(cohort).accepted
     if order.needs.privacy and has_persons:
         raise refuse_row_epsilon("--person says that persons have several rows")

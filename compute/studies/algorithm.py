@@ -118,6 +118,8 @@ class StudyFacts:
     """A training adds the columns that it learns from, once `unused` is complete."""
     checked: list[str] = field(default_factory=list)
     """The warnings of the data checks, once these have ended, for a study that may end early."""
+    accepted: tuple[str, ...] = ()
+    """The findings with which the request goes on: see `compute.studies.quality.accepting`."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)
@@ -166,8 +168,6 @@ class DataChecks:
     refuses_differences: bool = True
     refuses_repeats: bool = True
     """Whether these findings end the study, from version 5 on. Otherwise they are warnings."""
-    accepted: tuple[str, ...] = ()
-    """The course adds the findings that the request accepts."""
 
 
 class Repeatability(Enum):

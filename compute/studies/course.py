@@ -25,6 +25,7 @@ from compute.studies.derived.conducting import (
     narrow_study,
 )
 from compute.studies.derived.lineage import may_choose_gaps
+from compute.studies.quality.accepting import require_all_sites
 from compute.studies.quality.checking import check_codebooks, with_checks
 from compute.studies.result import Figure, StudyResult, list_names
 from compute.studies.ring import add_vectors, layout_bytes, pack_vector, unpack_vector
@@ -161,8 +162,9 @@ def _conduct(
     needs = algorithm.needs(settings)
     checked = find_checked(cohort.derived, needs)
     study = yield from take_census(needs, sites, rules, salt, algorithm.kind.version, checked)
-    if checks := algorithm.checks_of(settings):
-        checks = replace(checks, accepted=cohort.accepted)
+    study, checks = replace(study, accepted=cohort.accepted), algorithm.checks_of(settings)
+    if checks and checks.refuses_differences:
+        require_all_sites(len(sites) - study.empty_sites, study, needs.complete)
     label = checks.label if checks else getattr(settings, "label", None)
     left_out = guard_label(study, cohort.derived, needs, label) if label else []
     if checks and checks.event and (time := needs.descending):

@@ -149,6 +149,14 @@ class RepeatedIdentifier:
 
 
 @dataclass(frozen=True, slots=True)
+class PaddedNumbers:
+    """The numbers of a column that its file writes with a last decimal of zero, such as 1.10."""
+
+    column: Annotated[str, Size(0, 1 << 20)]
+    texts: Annotated[tuple[Annotated[str, Size(1, 1 << 20)], ...], Size(1, 1 << 16)]
+
+
+@dataclass(frozen=True, slots=True)
 class SiteRows:
     """The rows of the cohort that are complete."""
 
@@ -183,6 +191,7 @@ class SiteRows:
     """The columns in which the table writes one number in several ways, such as 1.1 and 1.10."""
     types: Mapping[str, ColumnType] = field(default_factory=dict)
     """The columns of durations, of periods, and of times with a zone, by their `column_key`."""
+    padded: Collection[PaddedNumbers] = ()
 
     def kind_of(self, column: str) -> CellKind:
         return self.kinds.get(match_column(column, self.kinds), "absent")

@@ -12,6 +12,7 @@ from p2p_aios.tables.names import column_key
 
 _GENOTYPE: Final = re.compile(r"(?:([a-hj-z])[/|]?\1 ?)+")
 """Pairs of one letter, such as Aa, B/b or AaBb. II is a Roman numeral."""
+_FRACTION: Final = re.compile(r"(-?[0-9]+\.[0-9]*[1-9])(0*)")
 _BELOW: Final = ("<", "under", "below", "less than", "<=", "≤", "up to")
 _ABOVE: Final = (">=", "≥", "at least", ">", "over", "above", "more than")
 _RELATIONS: Final = (*_BELOW, "", *_ABOVE)
@@ -34,6 +35,12 @@ def level_key(label: str) -> str:
     """Ignore case and spare blanks. Genotypes keep their case, because it names the alleles."""
     key = column_key(label)
     return label.strip() if _GENOTYPE.fullmatch(key) else key
+
+
+def split_zeros(label: str) -> tuple[str, int]:
+    """Part 1.100 into 1.1 and its 2 last zeros. What is no fraction gives an empty text."""
+    match = _FRACTION.fullmatch(label.strip())
+    return (match[1], len(match[2])) if match else ("", 0)
 
 
 def place_labels(labels: Sequence[str], levels: Sequence[str], unlisted: int) -> list[int]:

@@ -26,8 +26,9 @@ class StudyKeywords(TypedDict, total=False):
     """New columns and labels, such as `"old = age >= 65"`, or
     `{"old": "age >= 65", "label(old)": "65 or older"}`."""
     accept: str | Sequence[str] | None
-    """Go on although these columns seem to have other units or codes at a site. `"repeated-ids"`
-    says that rows are independent although an identifier repeats."""
+    """Go on although a check doubts these columns, as for other units or codes at a site.
+    `"repeated-ids"` says that rows are independent although an identifier repeats, and
+    `"empty-sites"` that a site may have no rows."""
     out: GivenPath | None
     """A new folder for the report and its proof. By default, the result is only in memory."""
     purpose: str

@@ -45,6 +45,8 @@ from p2p_aios.tables.texts import cell_texts
 
 LATER_CELLS: Final = 4
 """Of each later part, so many cells join a column's sample, to settle what was ambiguous."""
+_CODES_MAX: Final = 1024
+_PADDED: Final = r"^-?\d+\.\d*[1-9]0+$"
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,6 +198,17 @@ class ScannedTable:
                 column = pa.chunked_array([column.combine_chunks().dictionary_encode("encode")])
             typed[name] = map_values(column, partial(self._typed, name))
         return pa.table(typed)
+
+    def list_padded(self, name: str) -> list[str]:
+        """List the numbers such as 1.10 in a column, unless it has too many values for codes."""
+        if name not in self.readings:
+            return []
+        texts = bare_values(self._samples[name], self.options)
+        distinct = pc.unique(_joined(texts, self._spellings.get(name, texts[:0]))).drop_null()
+        if len(distinct) > _CODES_MAX:
+            return []
+        pointed = pc.replace_substring(distinct, ",", ".")
+        return sorted(pointed.filter(pc.match_substring_regex(pointed, _PADDED)).to_pylist())
 
     def _find(self, row: int, name: str) -> str:
         return self.source.find(name, self._samples[name][row].as_py())

@@ -26,7 +26,7 @@ from p2p_aios.errors import InvariantBroken
 from tests.releases.last import LOCK
 
 OPEN = DisclosureRules(allows_two_sites=True, allows_site_figures=True)
-ACCEPTING = Cohort(accepted=("*", "repeated-ids"))
+ACCEPTING = Cohort(accepted=("*", "repeated-ids", "empty-sites"))
 """Tests of arithmetic divide their rows as unevenly as they can, which the checks would refuse."""
 VECTORS = Path(__file__).parents[1] / "vectors" / "studies"
 

@@ -104,12 +104,34 @@ def test_no_order_has_the_value_of_an_identifier(asked):
         {"where": "code == 1240751000000100 and drug_name == 'aspirin'"},
         {"where": "dose > 50", "derive": "dose = ifelse(patient == 1, mg, 0)"},
         {"where": "mrn > 50", "derive": "mrn = age"},
+        {"where": "v1 < 4711 and v2 not in (9999, -9998, 1500, 0.12345) and wave == 2019"},
+        {"where": "seen != 2024-12-31 and born != 19501231 and income != 12345"},
+        {"where": "icd9 in (25001, 4019) and condition_concept_id == 201826 and v1 == 'E11.9'"},
     ],
     ids=str,
 )
 def test_roles_and_codes_are_no_identifiers(asked):
     cohort = read_cohort(order_study("regress", formula="y ~ x", **asked).cohort)
     assert cohort.terms == parse_where(asked["where"]).terms
+
+
+@pytest.mark.parametrize(
+    "asked",
+    [
+        {"where": "v1 != 4711"},
+        {"where": "age > 50 and v1 not in ('K-04711', 'K-00317')"},
+        {"where": "copy in (4711, 12)", "derive": "copy = v1"},
+        {"derive": "kept = ifelse(v1 == 4711, NA, age)"},
+        {"formula": "y ~ I(v1 %in% c(4711, 12))"},
+    ],
+    ids=str,
+)
+def test_a_serial_number_in_any_column_must_be_accepted(asked):
+    asked = {"formula": "y ~ x", **asked}
+    with pytest.raises(Invalid, match=r"study_column_unfit.*the chain.*--accept v1$") as caught:
+        order_study("regress", **asked)
+    assert "4711" not in caught.value.message
+    assert "4711" in order_study("regress", **asked, accept="V1").cohort
 
 
 def test_the_command_refuses_an_identifier_before_it_asks_a_node(tmp_path):

@@ -110,7 +110,7 @@ def test_two_spellings_of_a_number_are_two_levels_or_get_a_warning(tmp_path):
     assert "count as one level" in str(run_on_files(files, "describe").warnings)
 
 
-def test_fractions_that_only_different_sites_spell_apart_get_a_warning(tmp_path):
+def test_accepted_fractions_that_sites_spell_apart_get_a_warning(tmp_path):
     files = write_sites(tmp_path, ROWS.assign(section=["1.1", "1.2"] * 60 + ["1.10", "1.2"] * 60))
     private = {"label": "section", "goal": "classification", "public": files[0], "epsilon": 1}
     for name, options in (
@@ -120,7 +120,7 @@ def test_fractions_that_only_different_sites_spell_apart_get_a_warning(tmp_path)
         ("train", {"label": "outcome", "categorical": ["section"], "model": "linear"}),
         ("train-private", private),
     ):
-        warnings = run_on_files(files, name, **options).warnings
+        warnings = run_on_files(files, name, accept="section", **options).warnings
         (warning,) = (text for text in warnings if "compared as numbers" in text)
         assert "section" in warning
 

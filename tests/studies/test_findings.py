@@ -123,6 +123,27 @@ def test_a_training_refuses_words_where_other_sites_have_numbers(tmp_path):
         warnings_of("train", frames, tmp_path)
 
 
+@pytest.mark.parametrize(
+    ("kind", "options"),
+    [
+        ("regress", {"formula": "ill ~ x"}),
+        ("survival", {"time": "sbp", "event": "ill"}),
+        ("train", {"label": "ill", "columns": ["x"], "model": "linear"}),
+    ],
+)
+def test_a_site_does_not_drop_out_unasked(tmp_path, kind, options):
+    frames = [visits(site).drop(columns="patient_id").assign(sex="f") for site in range(3)]
+    files = write_files(tmp_path, [*frames[:2], frames[2].assign(sex="female")])
+    with pytest.raises(Invalid, match=r"sites_differ: Only 2 of the 3.*--accept empty-sites"):
+        run_on_files(files, kind, where="sex == 'f'", accept="*", **options)
+    result = run_on_files(files, kind, where="sex == 'f'", accept="empty-sites", **options)
+    assert (result.facts["rows"], result.facts["empty_sites"]) == (600, 1)
+    assert run_on_files(files, "describe", where="sex == 'f'").facts["empty_sites"] == 1
+    files = write_files(tmp_path, [*frames[:2], frames[2].assign(ill=None)])
+    with pytest.raises(Invalid, match=r"'ill' has no values at 'site-2'.*--accept empty-sites"):
+        run_on_files(files, kind, **options)
+
+
 def test_the_way_on_fits_into_a_sealed_reason():
     for count in 1, 500:
         fault = refuse_columns([f"größe, {n}" for n in range(count)], ["ü" * 2000], "Also this.")

@@ -315,7 +315,9 @@ def test_a_cell_that_is_no_number_is_named_as_the_cause():
     with pytest.raises(Invalid, match=r"study_column_unfit.*'age'.*no numbers[^>]*$"):
         fit(frame, "y ~ age")
     frame.loc[:5, "age"] = ">80"
-    assert "each of its numbers is a category" in "".join(fit(frame, "y ~ age")[1].warnings)
+    with pytest.raises(Invalid, match=r"study_column_unfit.*--recode.*write factor\(age\)$"):
+        fit(frame, "y ~ age")
+    assert len(fit(frame, "y ~ factor(age)")[1].tables["coefficients"].rows) == 31
     assert not fit(frame.assign(g=frame.g.map({"a": "0", "b": "1", "c": "2+"})), "y ~ g")[
         1
     ].warnings

@@ -10,6 +10,7 @@ from lifelines.datasets import load_waltons
 from lifelines.statistics import multivariate_logrank_test
 from statsmodels.duration.hazard_regression import PHReg
 
+from compute.studies.cohort import Cohort
 from compute.studies.kinds.survival import cox, life_table
 from compute.studies.kinds.survival.algorithm import ALGORITHM
 from compute.studies.kinds.survival.report import present
@@ -45,6 +46,11 @@ def refusal(frame, **options):
     with pytest.raises(Invalid) as caught:
         study(frame, **options)
     return f"{caught.value.code}: {caught.value.message}"
+
+
+def study_by_default(frame, accept=(), **options):
+    settings = ALGORITHM.make("time", "status", **options)
+    return run(ALGORITHM, settings, sites_of(frame), cohort=Cohort(accepted=accept))
 
 
 def check_curves(result, frame, by="arm", error=1e-12, test_error=1e-10):
@@ -314,6 +320,39 @@ def test_censored_values_are_listed_unless_they_are_rare(others, named, warns):
 def test_a_small_site_may_have_one_outcome_by_chance(rows, status, warns):
     frame = pd.concat([patients(), patients(rows).assign(site=3, status=status)])
     assert ("Check that" in " ".join(study(frame).warnings)) == warns
+
+
+@pytest.mark.parametrize("other", ["Deceased", "unknown", "Transplant"])
+def test_several_censored_values_are_refused_until_they_are_named(other):
+    frame = patients(120).assign(status=["Dead", "Alive", other] * 40)
+    with pytest.raises(Invalid, match=f"study_events_unclear.*'{other}'.*--accept status"):
+        study_by_default(frame, event_value="Dead")
+    assert not study_by_default(frame, event_value="Dead", competing=other).warnings
+    accepted = study_by_default(frame, ("status",), event_value="Dead")
+    assert "count as censored" in str(accepted.warnings)
+
+
+@pytest.mark.parametrize("codes", [(0, 0), (1, 1), (1, 2)])
+def test_a_site_with_one_outcome_or_other_codes_is_refused(codes):
+    frame = coded((0, 1), codes)
+    with pytest.raises(Invalid, match=r"sites_differ.*event at every site.*--accept status"):
+        study_by_default(frame, event_value=1)
+    assert "Check that" in str(study_by_default(frame, ("status",), event_value=1).warnings)
+
+
+def test_follow_up_without_censoring_is_not_refused():
+    assert study_by_default(patients(90).assign(status=1)).tables["groups"].rows[0][1:3] == [90, 90]
+
+
+def test_only_a_small_site_may_lack_censored_rows_beside_competing_events():
+    def with_sites_of(rows):
+        fewer = patients(rows).assign(site=3, status=[0, 1] * (rows // 2))
+        frame = patients().assign(status=[0, 1, 2] * 100)
+        return pd.concat([frame, fewer, fewer.assign(site=4, status=fewer.status + 1)])
+
+    assert "Check that" not in str(study_by_default(with_sites_of(4), competing=2).warnings)
+    with pytest.raises(Invalid, match=r"sites_differ.*event at every site"):
+        study_by_default(with_sites_of(40), competing=2)
 
 
 def test_unfit_rows_are_refused():

@@ -20,7 +20,7 @@ from compute.studies.derived.evaluation import add_derived, merge_labels
 from compute.studies.derived.expression import DerivedColumn
 from compute.studies.derived.fitting import KindChecker, fit_header
 from compute.studies.derived.lineage import find_sources
-from compute.studies.rows import CellKind, RowNeeds, match_column, spell_level
+from compute.studies.rows import CellKind, PaddedNumbers, RowNeeds, match_column, spell_level
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.codebooks import Codebook, Codebooks
 from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
@@ -134,6 +134,14 @@ class StudyCells:
         texts = (name for name in read if table.types[name] == pa.string())
         lost = [name for name in texts if name in table.with_na and column_key(name) not in kept]
         return word_lost_na(lost, is_for_model=is_for_model)
+
+    def list_padded(self) -> tuple[PaddedNumbers, ...]:
+        """List how the table writes numbers such as 1.10, where they may be classes or levels."""
+        names = self._offered if self._needs.verbatim else self._needs.categories
+        matched = (match_column(name, self._offered) for name in names)
+        numbers = (name for name in matched if self.kinds.get(name) == "number")
+        padded = {name: self._table.list_padded(name) for name in numbers if name in self._offered}
+        return tuple(PaddedNumbers(name, tuple(texts)) for name, texts in padded.items() if texts)
 
     def _spell_codebook(self, name: str) -> Codebook:
         book = self._table.codebooks[name]

@@ -61,6 +61,7 @@ from compute.studies.rows import (
     LABEL_COLUMN,
     CellKind,
     ChunkRunner,
+    PaddedNumbers,
     RepeatedIdentifier,
     RowNeeds,
     SiteRows,
@@ -99,6 +100,7 @@ class SnapshotManifest:
     codebooks: Annotated[Annotated[str, Size(1, 1 << 28)] | None, Since(5)] = None
     respelled: Annotated[DataTexts, Since(5)] = ()
     types: Annotated[tuple[TypedColumn, ...], Size(0, 1 << 16), Since(6)] = ()
+    padded: Annotated[tuple[PaddedNumbers, ...], Size(0, 1 << 16), Since(7)] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +138,7 @@ class RowSnapshot:
             codebooks=decode_codebooks(manifest.codebooks or "{}"),
             respelled=manifest.respelled,
             types={column_key(column.name): column.type for column in manifest.types},
+            padded=manifest.padded,
         )
 
 
@@ -372,7 +375,8 @@ class _RowSelection:
         manifest = SnapshotManifest(
             digests, columns, kinds, self._incomplete, use, told, counts, repeated, books, twice
         )
-        return replace(manifest, types=self._times.list_types(self._table, self._names))
+        types = self._times.list_types(self._table, self._names)
+        return replace(manifest, types=types, padded=self.cells.list_padded())
 
     def rehearse(self) -> RepeatCounter:
         """Count `undefined` and the offered identifiers, without copying."""

@@ -5,7 +5,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
+from compute.studies.algorithm import StudyFacts
 from compute.studies.cohort import COHORT_BYTES_MAX, read_cohort
+from compute.studies.result import in_quotes, list_names
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import REASON_BYTES
 from compute.studies.settings import write_settings
@@ -15,6 +17,10 @@ from p2p_aios.tables.names import column_key
 REPEATED_IDS: Final = "repeated-ids"
 """In place of a column, this says that rows are independent although an identifier repeats."""
 ACCEPT_REPEATS: Final = f"--accept {REPEATED_IDS}"
+EMPTY_SITES: Final = "empty-sites"
+"""In place of a column, this says that a site may have no rows for the study."""
+WARNING_VERSION_MAX: Final = 4
+"""Up to this version of an algorithm, no finding ends a study."""
 _MESSAGE_BYTES_MAX: Final = REASON_BYTES - 64
 """A site seals a refusal together with its code."""
 _NAMES_BYTES_MAX: Final = 300
@@ -26,7 +32,8 @@ def add_accepted(cohort: str, accept: object, needs: RowNeeds) -> str:
         return cohort
     names = [accept] if isinstance(accept, str) else accept
     if not isinstance(names, Collection) or not all(isinstance(n, str) and n for n in names):
-        raise Invalid("study_malformed", f"--accept takes names of columns, or {REPEATED_IDS}")
+        why = f"--accept takes names of columns, {REPEATED_IDS} or {EMPTY_SITES}"
+        raise Invalid("study_malformed", why)
     if not names:
         return cohort
     if needs.app:
@@ -47,7 +54,34 @@ def is_accepted(column: str, accepted: Sequence[str]) -> bool:
     )
 
 
-def refuse_columns(columns: Collection[str], findings: Sequence[str], more: str = "") -> Invalid:
+def is_refused(column: str, study: StudyFacts) -> bool:
+    """Whether a finding about this column ends the study. Otherwise it is a warning."""
+    return study.version > WARNING_VERSION_MAX and not is_accepted(column, study.accepted)
+
+
+def require_all_sites(filled: int, study: StudyFacts, needed: Sequence[str]) -> None:
+    """Refuse to go on without a site, since other codes or units may have emptied its cohort.
+
+    filled: the number of sites with rows. needed: the columns in which a row must have a value.
+    Raises Invalid(`sites_differ`).
+    """
+    count = len(study.sites)
+    if filled >= count or study.version <= WARNING_VERSION_MAX or EMPTY_SITES in study.accepted:
+        return
+    cause = "Check that all sites use the codes and units of --where, and have the needed values."
+    for column in needed:
+        if column in study.kinds and (sites := study.sites_with(column, "empty")):
+            cause = f"Column {in_quotes(column)} has no values at {list_names(sites, 2)}."
+    raise Invalid(
+        "sites_differ",
+        f"Only {filled} of the {count} sites have complete rows in the cohort. {cause} To go on "
+        f"without the others, give --accept {EMPTY_SITES}.",
+    )
+
+
+def refuse_columns(
+    columns: Collection[str], findings: Sequence[str], more: str = "", code: str = "sites_differ"
+) -> Invalid:
     """Make the error for columns that differ. If it gets too long, the findings are cut short.
 
     more: a last sentence, about another finding.
@@ -62,7 +96,7 @@ def refuse_columns(columns: Collection[str], findings: Sequence[str], more: str 
     said, room = " ".join(findings).encode(), _MESSAGE_BYTES_MAX - len(ending.encode())
     if len(said) > room:
         said = said[: room - 4] + b" ..."
-    return Invalid("sites_differ", said.decode(errors="ignore") + ending)
+    return Invalid(code, said.decode(errors="ignore") + ending)
 
 
 def refuse_row_epsilon(finding: str) -> Invalid:

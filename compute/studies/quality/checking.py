@@ -18,7 +18,8 @@ from compute.studies.descriptive.codes import compare_codebooks
 from compute.studies.quality.accepting import (
     ACCEPT_REPEATS,
     REPEATED_IDS,
-    is_accepted,
+    WARNING_VERSION_MAX,
+    is_refused,
     refuse_columns,
 )
 from compute.studies.quality.differences import DIFFERENCES, OddSites, compare_columns
@@ -48,8 +49,6 @@ _ADVICE: Final = {
     "unit": "Durations count as seconds, so the site must have seconds, or durations too.",
     "zone": "Its times would count as UTC, so the site must add the zone in its table.",
 }
-_WARNING_VERSION_MAX: Final = 4
-"""Up to this version of an algorithm, no finding ends a study."""
 _SHIFTED_LABEL: Final = (
     "At {}, the label {} is much larger or smaller than elsewhere. That may be real, but check "
     "that all sites use the same units."
@@ -89,8 +88,7 @@ def with_checks(
 def check_codebooks(column: str, checks: DataChecks | None, study: StudyFacts) -> Asking[None]:
     """Compare the labels of codes that count as numbers. Raises Invalid(`sites_differ`)."""
     findings = yield from compare_codebooks(column, study)
-    refuses = checks and checks.refuses_differences and not is_accepted(column, checks.accepted)
-    if findings and refuses and study.version > _WARNING_VERSION_MAX:
+    if findings and checks and checks.refuses_differences and is_refused(column, study):
         raise refuse_columns([column], findings)
     study.warnings.extend(findings)
 
@@ -105,7 +103,7 @@ def refuse_differences(
     unused, refused = {*map(column_key, study.unused)}, {}
     for column, flagged in differences.items():
         odd = flagged | study.unlike.get(column_key(column), {})
-        if odd and column_key(column) not in unused and not is_accepted(column, checks.accepted):
+        if odd and column_key(column) not in unused and is_refused(column, study):
             refused[column] = odd
     if not refused:
         return None
@@ -156,9 +154,9 @@ class _ChecksBeside:
     def require_accepted(self) -> None:
         """Raise the refusal for all that the ended checks have found, if there is one."""
         checks, study, of_persons = self._checks, self._study, ""
-        if study.version <= _WARNING_VERSION_MAX:
+        if study.version <= WARNING_VERSION_MAX:
             return
-        if self.repeats and checks.refuses_repeats and REPEATED_IDS not in checks.accepted:
+        if self.repeats and checks.refuses_repeats and REPEATED_IDS not in study.accepted:
             of_persons = _refuse_repeats(self.repeats, checks)
         if checks.refuses_differences:
             self.refusal = refuse_differences(self.differences, checks, study, of_persons)
@@ -177,7 +175,7 @@ class _ChecksBeside:
         checks, study = self._checks, self._study
         if not checks.person:
             self.repeats = yield from find_repeats(study)
-        elif checks.holds_back and study.version > _WARNING_VERSION_MAX:
+        elif checks.holds_back and study.version > WARNING_VERSION_MAX:
             self.design_effect = yield from find_design_effect(checks.person, study)
 
     def _advance(self, total: list[int]) -> None:

@@ -7,6 +7,7 @@ from typing import Final
 import numpy as np
 
 from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.cohort import spell_column
 from compute.studies.descriptive.levels import (
     find_levels,
     given_order,
@@ -15,10 +16,12 @@ from compute.studies.descriptive.levels import (
     refuse_merged,
 )
 from compute.studies.outcomes import known_positive
+from compute.studies.quality.accepting import WARNING_VERSION_MAX
+from compute.studies.quality.zeros import compare_zeros
 from compute.studies.regression.terms import PLAIN, WITH_REFERENCE, Factor
 from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
-from compute.studies.rows import RowChunk, SiteRows
+from compute.studies.rows import RowChunk, SiteRows, match_column
 from compute.studies.spelling import level_key
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -32,7 +35,7 @@ _CODES_MAX: Final = 10
 def find_categories(factor: Factor, study: StudyFacts) -> Asking[tuple[str, ...]]:
     """Find a factor's levels. Unless it names a reference, that is the first of them.
 
-    Raises Invalid: `model_disclosive`, `study_column_unfit`.
+    Raises Invalid: `model_disclosive`, `study_column_unfit`, `sites_differ`.
     """
     column, may_be_number = factor.column, study.version > 1 and factor.form == PLAIN
     refuse_merged(column, study)
@@ -53,9 +56,18 @@ def find_categories(factor: Factor, study: StudyFacts) -> Asking[tuple[str, ...]
             f"{study.rules.cell_min} rows, or with too long a name; leave it out of the model, "
             f"merge its levels, or select the common ones with --where{common}",
         )
+    if "number" in study.kinds.get(match_column(column, study.kinds), ()):
+        yield from compare_zeros(column, levels.names, "name it with --text", study)
     if given_order(column, study):
         return order_levels(levels, column, study).names
     if may_be_number and sum(map(_is_amount, levels.names)) > _CODES_MAX:
+        if study.version > WARNING_VERSION_MAX:
+            raise Invalid(
+                "study_column_unfit",
+                f"column {quoted(column)} has many numbers, but also cells that are no numbers; "
+                "for one slope, the sites must name these with --recode or --missing, and for a "
+                f"category of each number, write factor({spell_column(column)})",
+            )
         study.warnings.append(
             f"Column {in_quotes(column)} has cells that are no numbers, so each of its numbers is "
             "a category. For one slope, the sites must replace those cells (--recode, --missing)."

@@ -31,6 +31,7 @@ from compute.features.api import (
 )
 from compute.features.cells import class_key, tidy
 from compute.studies.algorithm import Asking, StudyFacts, together
+from compute.studies.quality.accepting import require_all_sites
 from compute.studies.result import Figure, in_quotes
 from compute.studies.rows import SiteRows, match_column
 from compute.studies.training.binning import join_cells
@@ -217,6 +218,7 @@ def check_sites(scope: RowScope, study: StudyFacts) -> Asking[None]:
     if filled < study.rules.sites_min:
         why = f"the sites demand rows with a label from {study.rules.sites_min} sites or more"
         raise Invalid("cohort_too_small", why)
+    require_all_sites(int(filled), study, ())
 
 
 def _fit_features(

@@ -22,6 +22,7 @@ from compute.features.cells import (
     value_key,
 )
 from compute.studies.algorithm import Asking, StudyFacts
+from compute.studies.quality.zeros import compare_zeros
 from compute.studies.spelling import level_key
 from compute.studies.training.counting import RowScope, SiteTable
 from p2p_aios.errors import Invalid
@@ -37,7 +38,7 @@ _IDLE: Final = re.compile(r"^[-+]|\.0?$")
 def check_twins(
     values: ColumnSummary, is_label: bool, scope: RowScope, study: StudyFacts
 ) -> Asking[None]:
-    """values: the frequent ones of all sites. Raises as `refuse_twins`."""
+    """values: the frequent ones of all sites. Raises as `refuse_twins` and `compare_zeros`."""
     if study.version <= 4:
         return
     name, spellings = values.name, values.spellings()
@@ -52,6 +53,7 @@ def check_twins(
         (sites,) = yield from scope.count(1, _flag_twins, name, is_label, least)
         if sites:
             raise refuse_twins(name, is_label)
+    yield from compare_zeros(name, spellings, "rename one with --recode", study)
 
 
 def has_twins(cells: pa.ChunkedArray, is_label: bool, least: int = FREQUENT_ROWS) -> bool:

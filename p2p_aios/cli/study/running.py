@@ -66,8 +66,9 @@ class StudyOptions:
         list[str] | None,
         option(
             "A,B,…",
-            "Go on although these columns seem to have other units or codes at a site. "
-            "repeated-ids says that rows are independent although an identifier repeats.",
+            "Go on although a check doubts these columns, as for other units or codes at a site. "
+            "repeated-ids says that rows are independent although an identifier repeats, and "
+            "empty-sites that a site may have no rows.",
         ),
     ] = None
     rename: Annotated[

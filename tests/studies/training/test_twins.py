@@ -44,6 +44,35 @@ def test_a_training_refuses_what_it_would_merge(tmp_path, codes, options):
         run_on_files(write_sites(tmp_path, codes, codes[:1]), "train", **options)
 
 
+@pytest.mark.parametrize(
+    "codes",
+    [
+        (["1.1", "1.2"], ["1.10", "1.2"]),
+        (["1.10", "1.2"], ["1.100", "1.2"]),
+        (["1.1", "other"], ["1.10", "other"]),
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize("options", [CLASSIFY, AS_INPUT], ids=["label", "input"])
+def test_a_training_refuses_zeros_that_differ_between_sites(tmp_path, codes, options):
+    sites = write_sites(tmp_path, *codes)
+    with pytest.raises(Invalid, match=r"sites_differ.*1.10 at another.*--recode.*--accept code"):
+        run_on_files(sites, "train", **options)
+    assert run_on_files(sites, "train", accept="code", **options).facts["rows"] == 240
+
+
+def test_zeros_that_no_other_site_omits_are_not_refused(tmp_path):
+    sites = write_sites(tmp_path, *[["1.10", "1.2", "1.3"]] * 2, ["1.2", "1.3"])
+    assert len(unpack_outcome(run_on_files(sites, "train", **CLASSIFY)).features.label.classes) == 3
+
+
+def test_a_term_is_refused_if_its_zeros_differ_between_sites(tmp_path):
+    sites = write_sites(tmp_path, ["1.1", "1.2"], ["1.10", "1.2"])
+    with pytest.raises(Invalid, match=r"sites_differ.*1.10 at another.*--text"):
+        run_on_files(sites, "regress", formula="x ~ C(code)")
+    assert run_on_files(sites, "regress", formula="x ~ code").facts["rows"] == 240
+
+
 def test_two_frequent_cases_at_one_site_are_two_classes(tmp_path):
     with pytest.raises(Invalid, match=r"label_unfit.*would take for one"):
         run_on_files(write_sites(tmp_path, [*"aAb"], [*"ab"]), "train", **CLASSIFY)
@@ -95,11 +124,14 @@ def test_a_schema_keeps_the_classes_apart_that_it_lists(tmp_path):
     assert [features.label.classes[int(place)] for place in rows.labels[:3]] == codes
 
 
-def test_own_files_with_an_epsilon_are_refused_too(tmp_path):
-    sites = write_sites(tmp_path, *[["1.1", "1.10", "1.2"]] * 3)
+@pytest.mark.parametrize(
+    ("first", "said"), [(["1.1", "1.10"], "would take for one"), (["1.10"], "would count as one")]
+)
+def test_own_files_with_an_epsilon_are_refused_too(tmp_path, first, said):
+    sites = write_sites(tmp_path, [*first, "1.2"], ["1.1", "1.2"], ["1.1", "1.2"])
     (tmp_path / "schema.toml").write_text('code = ["1.1", "1.2"]\nx = { min = -4, max = 4 }\n')
     options = "--label", "code", "--epsilon", 1, "--schema", tmp_path / "schema.toml"
     aios = AiosHere({"AIOS_HOME": str(tmp_path / "home")})
     status, _, errors = aios.run("study", "train", *sites, *options, "-o", tmp_path / "model")
     assert status
-    assert "would take for one" in " ".join(errors.split())
+    assert said in " ".join(errors.split())

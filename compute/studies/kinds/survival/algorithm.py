@@ -160,7 +160,9 @@ def conduct(settings: SurvivalSettingsV2, study: StudyFacts) -> Asking[StudyResu
     if settings.meta:
         meta.require_consent(settings.meta_method, study.rules)
     (follow_up, events, notes), design, outcomes, tolerance, weighted = yield from together(
-        read_follow_up(settings.time, settings.event, settings.event_value, study),
+        read_follow_up(
+            settings.time, settings.event, settings.event_value, study, settings.competing
+        ),
         plan_design(settings.terms, study),
         find_outcomes(settings.event, study),
         ties.find_tolerance(settings.time),
@@ -181,7 +183,7 @@ def conduct(settings: SurvivalSettingsV2, study: StudyFacts) -> Asking[StudyResu
     else:
         curves, model = (yield from estimating), StudyResult({})
     censored = curves.pooled[-1].after.censored
-    named, doubts = name_outcomes(ends, outcomes, censored, study.rules.cell_min)
+    named, doubts = name_outcomes(ends, outcomes, censored, study)
     facts = {"event_value": value, "references": design.references, **named}
     result = StudyResult({}, facts, [*notes, *doubts, *cautions])
     return result.joined(curves.result).joined(model).joined(balance)

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, in_slot
 from compute.studies.descriptive.levels import Levels, find_levels
 from compute.studies.outcomes import known_positive, names_censoring, names_surviving
+from compute.studies.quality.accepting import WARNING_VERSION_MAX, is_refused, refuse_columns
 from compute.studies.result import Figure, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
@@ -18,7 +19,7 @@ from p2p_aios.tables.names import column_key, listed, quoted
 
 _WORDS: Final = {"false": "0", "no": "0", "true": "1", "yes": "1"}
 _FALSE_ALARMS: Final = 0.01
-"""At most this share of studies with alike sites is warned of a site without events by chance."""
+"""At most this share of studies with alike sites has a site without events flagged by chance."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,11 +78,12 @@ def require_clear_event(event: str, value: str | None) -> None:
 
 
 def read_follow_up(
-    time: str, event: str, value: str | None, study: StudyFacts
+    time: str, event: str, value: str | None, study: StudyFacts, competing: tuple[str, ...] = ()
 ) -> Asking[tuple[FollowUp, int, list[str]]]:
     """Find how events are coded. Also returns the number of events, and warnings.
 
-    Raises Invalid: `study_column_unfit`, `study_events_unclear`, `cohort_too_small`.
+    Raises Invalid: `study_column_unfit`, `study_events_unclear`, `cohort_too_small`,
+    `sites_differ`.
     """
     study.require_numbers(time)
     question = CheckFollowUp(FollowUp(time, event, value or "1"), len(study.sites))
@@ -111,12 +113,29 @@ def read_follow_up(
     follow_up = FollowUp(time, event, value or "1")
     if uniform and events < study.rows and study.version > 1:
         (uniform,) = yield FlagUniformSite(follow_up, events, study.rows, len(study.sites))
-    if uniform or (binary and like_r):
-        warnings.append(
+    is_mixed = bool(binary and like_r)
+    if is_mixed and competing and study.version > WARNING_VERSION_MAX:
+        ends = CompetingFollowUp(time, event, follow_up.event_value, competing)
+        is_mixed = yield from _has_uniform_site(ends, study)
+    if uniform or is_mixed:
+        finding = (
             f"Check that '{value or 1}' in {column} means an event at every site: some "
             "have only events, no events, or other codes than the rest."
         )
+        if events < study.rows and is_refused(event, study):  # Without censoring, all are alike.
+            raise refuse_columns([event], [finding])
+        warnings.append(finding)
     return follow_up, events, warnings
+
+
+def _has_uniform_site(ends: CompetingFollowUp, study: StudyFacts) -> Asking[bool]:
+    """Tell whether a site lacks censored rows beyond chance.
+
+    Of the codes 0, 1 and 2, one small site may well have only 0 and 1, and another only 1 and 2.
+    """
+    events, *_ = yield CheckFollowUp(ends, len(study.sites))
+    (sites,) = yield FlagUniformSite(ends, events, study.rows, len(study.sites))
+    return sites > 0
 
 
 def _offer_values(levels: Levels) -> str:
@@ -130,9 +149,12 @@ def find_outcomes(event: str, study: StudyFacts) -> Asking[Levels]:
 
 
 def name_outcomes(
-    follow_up: CompetingFollowUp, levels: Levels, censored_rows: int, cell_min: int
+    follow_up: CompetingFollowUp, levels: Levels, censored_rows: int, study: StudyFacts
 ) -> tuple[dict[str, Figure], list[str]]:
-    """List the values of events and of censored rows. Warn if the latter have several."""
+    """List the values of events and of censored rows.
+
+    Raises Invalid(`study_events_unclear`) if the latter have several, unless that is accepted.
+    """
     censored = dict(zip(levels.names, levels.counts, strict=True))
     events = [name for name in censored if _code(name) == _code(follow_up.event_value)]
     competing = [name for name in censored if is_among(name, follow_up.competing)]
@@ -149,15 +171,17 @@ def name_outcomes(
         for value in follow_up.competing
         if not is_among(value, competing)
     ]
-    if len(set(map(_code, censored))) + bool(rare) < 2 and rare < cell_min:
+    if len(set(map(_code, censored))) + bool(rare) < 2 and rare < study.rules.cell_min:
         return facts, warnings
-    return facts, [
-        *warnings,
+    finding = (
         f"Several values of column {in_quotes(follow_up.event)} count as censored: {named}. If one "
         f"also means {event}, correct the files, or use a site's --recode. If one means unknown, "
         "leave it out with --where. If one is a competing event, the curves overstate the risk: "
-        "name it with --competing.",
-    ]
+        "name it with --competing."
+    )
+    if is_refused(follow_up.event, study):
+        raise refuse_columns([follow_up.event], [*warnings, finding], code="study_events_unclear")
+    return facts, [*warnings, finding]
 
 
 @dataclass(frozen=True, slots=True)

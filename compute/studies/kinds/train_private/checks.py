@@ -22,8 +22,9 @@ from compute.features.api import (
     input_columns,
     without_unfit,
 )
-from compute.features.cells import class_key, map_cells, read_numbers, value_key
+from compute.features.cells import class_key, map_cells, read_numbers, read_texts, value_key
 from compute.studies.algorithm import DataChecks, StudyFacts, SumQuestion
+from compute.studies.descriptive.levels import has_fractions
 from compute.studies.kinds.train_private.reading import PrivateReader
 from compute.studies.kinds.train_private.settings import (
     START_BYTES_MAX,
@@ -42,8 +43,10 @@ from compute.studies.quality.accepting import (
 )
 from compute.studies.quality.checking import refuse_differences, word_differences
 from compute.studies.quality.differences import compare_columns
+from compute.studies.quality.zeros import refuse_zeros
 from compute.studies.rows import CellKind, RowChunk, SiteRows
 from compute.studies.rules import DisclosureRules
+from compute.studies.spelling import split_zeros
 from compute.studies.training.doubts import doubt_features
 from compute.studies.training.own_rows import OneChunk
 from compute.studies.training.own_spellings import note_merged_cells
@@ -72,6 +75,7 @@ def check(study: OwnStudy[PrivateSettings]) -> None:
         _check_values(features, file, bool(start.weights))
         merged = note_merged_cells(features, file.read_written())
         notes += (f"{file.site}: {note}" for note in merged)
+    _check_zeros(features, study)
     for note in [*notes, *_compare_files(reader, study.tables, study.accepted)]:
         study.tell(ProgressEvent("note", note))
     if (public := study.options.get("public")) is not None:
@@ -92,6 +96,19 @@ def _check_values(features: d.FeaturesDocument, file: OwnTable, has_public: bool
         if isinstance(use, d.DateFeature) and has_public:
             for why in doubt_type(features, use, cells):
                 raise Invalid("study_column_unfit", f"{file.site}: {why}")
+
+
+def _check_zeros(features: d.FeaturesDocument, study: OwnStudy[PrivateSettings]) -> None:
+    """Refuse a class or category that one file writes as 1.1, and another as 1.10."""
+    for use in (features.label, *features.features):
+        if not isinstance(use, d.ClassLabel | d.CategoryFeature) or use.is_literal:
+            continue
+        if not has_fractions(_values_of(use)) or is_accepted(use.name, study.accepted):
+            continue
+        columns = (TableColumns(file.read_written()).require([use.name]) for file in study.tables)
+        spellings = {split_zeros(text) for (cells,) in columns for text in read_texts(cells).texts}
+        if len(dict(spellings)) < len(spellings):
+            raise refuse_zeros(use.name, "rename one with --recode")
 
 
 def _check_public(public: pa.Table, site: str, own: pa.Table, used: Sequence[str]) -> None:
@@ -157,9 +174,10 @@ def _compare_files(
     kind: tuple[CellKind, ...] = ("number",)
     kinds = dict.fromkeys(numbers, kind * len(files))
     names, rules = tuple(file.site for file in files), DisclosureRules(allows_two_sites=True)
-    study = StudyFacts(names, (), rules, b"", sum(rows.count for rows in sites), 0, kinds)
+    total = sum(rows.count for rows in sites)
+    study = StudyFacts(names, (), rules, b"", total, 0, kinds, accepted=accepted)
     odd = answer_all(compare_columns(list(numbers), DataChecks(), study), add_sites)
-    checks = DataChecks(label=features.label.name, accepted=accepted)
+    checks = DataChecks(label=features.label.name)
     if refusal := refuse_differences(odd, checks, study):
         raise refusal
     yield from word_differences(odd, study, features.label.name)
