@@ -91,6 +91,32 @@ def test_what_is_out_of_range_is_refused(tmp_path, code, options, named):
         ALGORITHM.make(install(write_app(tmp_path, MESSAGES + code)), **options)
 
 
+@pytest.mark.parametrize(
+    "entry",
+    [
+        {"hf-token": "opensesame"},
+        {"db.Password": "opensesame"},
+        {"WANDB_API_KEY": "opensesame"},
+        {"source": "postgresql://reader:opensesame@db/rows"},
+    ],
+    ids=str,
+)
+def test_no_config_takes_a_secret_to_the_chain(tmp_path, entry):
+    sending = MESSAGES.replace('({"lr":', f'({{**{entry}, "lr":')
+    for code, run_config in (MESSAGES, entry), (sending, {}):
+        with pytest.raises(Invalid, match=r"flower_config_malformed.*--node-config") as caught:
+            ALGORITHM.make(install(write_app(tmp_path, code)), run_config=run_config)
+        assert "opensesame" not in caught.value.message
+
+
+def test_ordinary_configs_are_no_secrets(tmp_path):
+    entries = {"max-tokens": 8, "pad_token": "[PAD]", "tokenizer": "bert", "metric-key": "loss"}
+    entries |= {"hf-token": "", "use-secret": True, "source": "ssh://git@host:22/app"}
+    code = MESSAGES.replace('({"lr":', f'({{**{entries}, "lr":')
+    settings, _ = ALGORITHM.make(install(write_app(tmp_path, code)))
+    assert "[PAD]" in settings.messages
+
+
 def test_configs_of_many_rounds_fit_unless_they_always_change(tmp_path):
     counting = NUMPY.replace('{"lr":', '{"round": number, "lr":')
     settings, _ = ALGORITHM.make(install(write_app(tmp_path, counting)), rounds=2000)

@@ -12,6 +12,7 @@ from compute.flower.array_files import ArrayFile
 from compute.flower.child import InstalledApp
 from compute.flower.hosted.plans import STRATEGIES
 from compute.studies.kinds.flower.options import FlowerOptions
+from compute.studies.kinds.flower.public_configs import refuse_secrets, refuse_sent_secrets
 from compute.studies.kinds.flower.start_from import check_range, open_earlier, replace_start
 from compute.studies.rounds.optimizers import (
     JointAdagrad,
@@ -89,10 +90,12 @@ class FlowerSettingsV3:
 def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
     """Run the ServerApp until it starts its strategy. The start weights stay in a file.
 
-    Raises Invalid: `flower_unsupported`, `flower_start_unfit`; and as `InstalledApp.ask`.
+    Raises Invalid: `flower_unsupported`, `flower_start_unfit`, `flower_config_malformed`; and as
+    `InstalledApp.ask`.
     """
     earlier = None if options.start_from is None else open_earlier(Path(options.start_from))
     start, changes = StartFile(), dict(options.run_config or {})
+    refuse_secrets("--run-config", changes.items())
     if options.rounds and ROUNDS_KEY in options.app.read().defaults:
         changes[ROUNDS_KEY] = options.rounds
     order = {"action": "plan", "run": 1, "site": 0, "sites": options.sites, "run_config": changes}
@@ -104,6 +107,7 @@ def settle(options: FlowerOptions) -> tuple[FlowerSettingsV3, StartFile]:
     if not 0 < (values := ArrayFile(start.path).values) <= VALUES_MAX:
         why = f"the start weights need 1 to {VALUES_MAX:,} values, not {values:,}"
         raise Invalid("flower_unsupported", why)
+    refuse_sent_secrets(plan["messages"])
     _check_messages(plan["messages"], plan["rounds"])
     make_optimizer(plan["strategy"], plan["optimizer"])
     replaced = replace_start(start.path, earlier) if earlier else 0
