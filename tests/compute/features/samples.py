@@ -47,14 +47,14 @@ def fit_features(table, label, choices=None):
 
 
 def customers(count, seed=0):
-    """Rows whose label follows from the age and the town."""
+    """Rows whose label follows from the age and the town. The next seed has other customers."""
     random = np.random.default_rng(seed)
     age = random.integers(18, 80, count)
     town = random.choice(["Oslo", "Köln", "Lima"], count)
     hours = random.integers(0, 24 * 800, count).tolist()
     return pa.table(
         {
-            "customer_id": 1000 + 7 * random.permutation(count),
+            "customer_id": 1000 + seed + 7 * random.permutation(count),
             "age": pa.array(age, mask=random.random(count) < 0.05),
             "town": town,
             "joined": [datetime(2022, 1, 1) + timedelta(hours=hour) for hour in hours],
