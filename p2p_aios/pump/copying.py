@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, cast
 from p2p_aios.codec.cid import cid_of_digest
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
-from p2p_aios.pump.growth import GrowingSource, join_datasets
+from p2p_aios.pump.growth import GrowingSource, join_datasets, same_window
 from p2p_aios.pump.journal import PumpJournal
 from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, files_of
 from p2p_aios.pump.source import DataSource
@@ -129,7 +129,8 @@ def _catch_up(
 
 def describe(journal: PumpJournal) -> Dataset:
     """The manifest for the parts that are done."""
-    pairs = zip(journal.plan.tables, journal.tables, strict=True)
+    tables = same_window(journal.plan.tables) if journal.plan.order.since else journal.plan.tables
+    pairs = zip(tables, journal.tables, strict=True)
     consistency = Consistency.ONE_STATE
     if not journal.plan.is_protected:
         consistency = Consistency.UNPROTECTED

@@ -1,9 +1,8 @@
 """Datasets that grow: each run adds the rows whose value in one column is higher than before.
 
 The column should only ever grow, such as a number or the time of a change. A dataset remembers the
-highest value that it has. Rows with NULL in this column are not read. Those that come with an equal
-or a lower value are found by `late_rows`. Of the rows with one key, the last in the chunks is the
-newest.
+highest value that it has, and NULL counts as the lowest. Rows that come with an equal or a lower
+value are found by `late_rows`. Of the rows with one key, the last in the chunks is the newest.
 """
 
 from collections.abc import Iterator, Sequence
@@ -11,8 +10,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Protocol
 
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.ranges import NULL
-from p2p_aios.tables.dataset import Consistency, Dataset, DataTable, Omission
+from p2p_aios.tables.dataset import Consistency, Dataset, DataTable
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -31,19 +31,20 @@ class GrowingSource(Protocol):
     ) -> Iterator["pa.Table"]:
         """Some columns of the rows up to `grown_from`, in one piece or more.
 
-        literals: only the rows with these values in the growing column. One more column, `LITERAL`,
-        tells this value of each row.
+        literals: only the rows with these values or NULL in the growing column. One more column,
+        `LITERAL`, tells this value of each row.
         """
 
 
 def limit_growth(
-    link: "SqlLink", found: "SqlTable", column: str, known: Sequence[DataTable]
+    link: "SqlLink", found: "SqlTable", order: PumpOrder, known: Sequence[DataTable]
 ) -> "SqlTable":
-    """The table with only the rows that are new in `column`. Raises Invalid(`unknown_column`).
+    """The table with only the rows that are new in `order.since`.
 
     known: tables of `next_window`, or of an interrupted run, which says how far to read.
+    Raises Invalid: `unknown_column`, `pump_option_unfit`.
     """
-    table = found.table
+    table, column = found.table, order.since
     origins = {each.name: each.origin for each in table.columns}
     if column not in origins:
         raise Invalid(
@@ -54,20 +55,24 @@ def limit_growth(
     name = link.quote(column)
     before = next((each for each in known if each.title == table.title), table)
     low, high = before.grown_from, before.grown_to
+    above = f"{name} IS NOT NULL" if low in ("", NULL) else f"{name} > {low}"
     if not high:
-        above = f"{name} > {low}" if low else f"{name} IS NOT NULL"
         rows = link.ask(
             f"SELECT {link.literal(name, origins[column])} FROM {found.origin} "
             f"WHERE {above} ORDER BY {name} DESC LIMIT 1"
         )
         high = str(rows[0][0]) if rows else low
-    where = " AND ".join([*([f"{name} > {low}"] if low else []), f"{name} <= {high or NULL}"])
-    left_out = found.left_out
-    if empty := int(link.ask(f"SELECT count(*) FROM {found.origin} WHERE {name} IS NULL")[0][0]):
-        reason = f"{empty} without a value in the column of --since"
-        left_out = (*left_out, Omission("rows", table.title, reason))
+    up_to = f"{name} <= {high or NULL}"
+    where = f"{above} AND {up_to}" if low else f"({up_to} OR {name} IS NULL)"
+    is_later_sample = low and order.sample_ppm < 1_000_000
+    if is_later_sample and link.ask(f"SELECT 1 FROM {found.origin} WHERE {name} IS NULL LIMIT 1"):
+        raise Invalid(
+            "pump_option_unfit",
+            f"a sample cannot tell which rows without a value in {column!r} are new: name another "
+            "column for --since, or draw a new sample into another folder",
+        )
     table = replace(table, grown_from=low, grown_to=high)
-    return replace(found, table=table, where=where, since=column, left_out=left_out)
+    return replace(found, table=table, where=where, since=column)
 
 
 def next_window(dataset: Dataset) -> tuple[DataTable, ...]:
@@ -76,7 +81,7 @@ def next_window(dataset: Dataset) -> tuple[DataTable, ...]:
 
 
 def same_window(tables: Sequence[DataTable]) -> tuple[DataTable, ...]:
-    """The tables of an interrupted run. One that had no rows then gets none in this run."""
+    """The tables of a run that has begun. One that had no values then ends at NULL."""
     return tuple(replace(table, grown_to=table.grown_to or NULL) for table in tables)
 
 

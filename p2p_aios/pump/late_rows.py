@@ -5,8 +5,8 @@ can show it, because other rows are changed and deleted meanwhile. So the source
 the dataset, in two steps:
 
 1. Of all earlier rows, only the key and the growing column. That tells the values of late rows.
-2. Of the rows with these values, or with the highest one, all columns. A row can change twice on
-   one day.
+2. Of the rows with these values, with the highest one or with NULL, all columns. A row can change
+   twice on one day.
 
 Rows are compared by hashes of 64 bits, which never leave this process.
 """

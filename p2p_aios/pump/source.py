@@ -114,7 +114,7 @@ def open_source(
         if order.since:
             for number, table in enumerate(adapted):
                 with naming(table.table.title):
-                    adapted[number] = limit_growth(link, table, order.since, known)
+                    adapted[number] = limit_growth(link, table, order, known)
         left_out = (*skipped, *(gap for table in adapted for gap in table.left_out))
         described = [table.table for table in tables]
         hidden = _find_hidden(link, described, order) if order.hidden else {}

@@ -25,8 +25,8 @@ def test_a_dataset_grows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
     add(file)
     assert pump(file, out, since="at").rows == 0
     add(file, *range(10), None)
-    assert pump(file, out, since="at", part_rows=3).rows == 10
-    assert pump(file, out, since="at").rows == 10
+    assert pump(file, out, since="at", part_rows=3).rows == 11
+    assert pump(file, out, since="at").rows == 11
     add(file, *range(10, 20))
 
     with monkeypatch.context() as patch:
@@ -42,14 +42,16 @@ def test_a_dataset_grows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
         with pytest.raises(OSError, match="No space"):
             pump(file, out, since="at", part_rows=3)
     add(file, 20)  # This one comes with the next run.
-    assert resume(out).rows == 20
+    assert resume(out).rows == 21
     with closing(sqlite3.connect(file)) as database, database:
         database.execute("CREATE TABLE more (id INTEGER PRIMARY KEY, at TEXT)")
     with pytest.raises(Invalid, match=r"source_changed.*'more'.*--exclude"):
         pump(file, out, since="at")
-    assert pump(file, out, since="at", include=("log",)).rows == 21
+    assert pump(file, out, since="at", include=("log",)).rows == 22
     made = pump(file, out, since="at", exclude=("more",))
-    assert [at for _, at in rows_of(out, verify(out))] == [f"2024-{n:03}" for n in range(21)]
+    times = [at for _, at in rows_of(out, verify(out))]
+    assert times.pop(10) is None
+    assert times == [f"2024-{n:03}" for n in range(21)]
     assert made.consistency is Consistency.GROWN
 
 
@@ -70,6 +72,14 @@ def test_a_kill_at_any_point_adds_each_row_once(
     for folder in killed:
         made = resume(folder)
         assert (made.tables, made.consistency) == (expected.tables, Consistency.GROWN)
+
+
+def test_a_sample_does_not_grow_past_rows_without_a_value(tmp_path: Path) -> None:
+    file, out = tmp_path / "log.db", tmp_path / "out"
+    add(file, *[None] * 200)
+    assert 0 < pump(file, out, since="at", sample_ppm=500_000).rows < 200
+    with pytest.raises(Invalid, match=r"pump_option_unfit.*without a value in 'at'"):
+        pump(file, out, since="at", sample_ppm=500_000)
 
 
 def test_only_a_dataset_with_a_mark_can_grow(tmp_path: Path) -> None:

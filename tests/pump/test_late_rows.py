@@ -11,7 +11,7 @@ from p2p_aios.pump.intake import start_intake
 from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.redaction import mark_of
 from tests.pump.datasets import crash_points, pump, resume, rows_of, silent
-from tests.pump.sources import address_of, execute, left_out
+from tests.pump.sources import address_of, execute
 
 SERVERS = [pytest.param(kind, marks=pytest.mark.slow) for kind in ("postgres", "mariadb")]
 
@@ -30,7 +30,7 @@ def test_equal_and_late_values_come_once(kind, request, tmp_path):
     assert added(
         "CREATE TABLE t (id int PRIMARY KEY, day date, word text)",
         "INSERT INTO t VALUES (1, '2024-01-01', 'a'), (2, '2024-01-05', 'b'), (9, NULL, 'c')",
-    ) == [(1, "a"), (2, "b")]
+    ) == [(1, "a"), (2, "b"), (9, "c")]
     assert added(
         "INSERT INTO t VALUES (3, '2024-01-05', 'equal'), (4, '2024-01-01', 'late')",
         "DELETE FROM t WHERE id = 1",
@@ -38,9 +38,21 @@ def test_equal_and_late_values_come_once(kind, request, tmp_path):
     ) == [(2, "again"), (3, "equal"), (4, "late")]
     assert added("UPDATE t SET word = 'b' WHERE id = 2") == [(2, "b")]
     assert added() == []
-    assert ("rows", "public.t" if kind == "postgres" else "t") in left_out(
-        pump(source, out, since="day")
-    )
+    assert added(
+        "INSERT INTO t VALUES (8, NULL, 'new')",
+        "UPDATE t SET word = 'changed' WHERE id = 9",
+        "UPDATE t SET day = NULL WHERE id = 3",
+    ) == [(3, "equal"), (8, "new"), (9, "changed")]
+    assert added() == []
+
+
+@pytest.mark.parametrize("kind", ["sqlite", *SERVERS])
+def test_a_table_that_begins_with_only_null_grows(kind, request, tmp_path):
+    source, out = address_of(kind, request, tmp_path), tmp_path / "out"
+    execute(source, "CREATE TABLE t (id int, day date)")
+    for id, day in enumerate(["NULL", "NULL", "'2024-01-05'", "NULL", "'2024-01-01'"]):
+        execute(source, f"INSERT INTO t VALUES ({id}, {day})")
+        assert [row[0] for row in rows_of(out, pump(source, out, since="day"))] == [*range(id + 1)]
 
 
 @pytest.mark.parametrize("literals_max", [1, 1000])
@@ -51,8 +63,9 @@ def test_after_any_changes_the_newest_rows_are_those_of_the_source(
     monkeypatch.setattr(late_rows, "LITERALS_MAX", literals_max)
     source, out, dice = str(tmp_path / "source.db"), tmp_path / "out", random.Random(20)
     execute(source, f"CREATE TABLE t (id INT {key}, at TEXT COLLATE nocase)")
+    times = ["NULL", *map(repr, "aAbBcd")]
     for _ in range(8):
-        values = (f"({dice.randrange(6)}, '{dice.choice('aAbBcd')}')" for _ in range(4))
+        values = (f"({dice.randrange(6)}, {dice.choice(times)})" for _ in range(4))
         execute(source, f"REPLACE INTO t VALUES {', '.join(values)}")
         rows = rows_of(out, pump(source, out, since="at", part_rows=2))
         newest = dict(rows).items() if key else rows

@@ -260,9 +260,10 @@ class SqlSource:
         since, wanted = self.link.quote(table.since), [columns[name] for name in names]
         literal = self.link.literal(since, columns[table.since].origin)
         selected = ", ".join([*map(self.link.expression, wanted), f"{literal} AS {LITERAL}"])
-        sql = f"SELECT {selected} FROM {table.origin} WHERE {since} <= {table.table.grown_from}"
+        earlier = f"{since} <= {table.table.grown_from}"
         if literals is not None:
-            sql += f" AND {since} IN ({', '.join(literals)})"
+            earlier += f" AND {since} IN ({', '.join(literals)})"
+        sql = f"SELECT {selected} FROM {table.origin} WHERE ({earlier}) OR {since} IS NULL"
         with naming(table.table.title):
             yield from self.link.fetch(sql, [*wanted, DataColumn(LITERAL, "string", "", True, "")])
 
