@@ -69,7 +69,9 @@ def test_wrong_terms_are_usage_errors(run: Run, tmp_path: Path) -> None:
     assert "[terms_malformed]" in both.err
 
 
-def test_no_licence_is_assumed_and_an_open_one_must_fit(run: Run, tmp_path: Path) -> None:
+def test_no_licence_is_assumed_and_an_open_one_must_fit(
+    run: Run, tmp_path: Path, monkeypatch
+) -> None:
     make(tmp_path / "first")
     folder, licence = tmp_path / "first" / "data", "https://creativecommons.org/licenses/by/4.0/"
     private = register(run, folder, "--use", "health-research")
@@ -79,11 +81,12 @@ def test_no_licence_is_assumed_and_an_open_one_must_fit(run: Run, tmp_path: Path
     command = ("data", "register", str(folder), "--key", "alice", "--license", licence)
     before = run("account", "show", "alice", "--json").json["nonce"]
     assert "[licence_contradicts_terms]" in run(*command, "--use", "health-research").err
+    assert "or add --use no-restriction" in run(*command).err
     assert run("account", "show", "alice", "--json").json["nonce"] == before
     assert run(*command, "--use", "no-restriction").err == ""
-    warned = run(*command, "--json")
-    assert "no commercial use" in warned.err
-    shown = run("data", "show", warned.json["receipt"]["events"][0]["dataset"])
+    with monkeypatch.context() as patch:  # Earlier releases have made such records.
+        patch.setattr("p2p_aios.sdk.datasets.client.find_contradiction", lambda *_: None)
+        shown = run("data", "show", register(run, folder, "--license", licence))
     assert f"licence: {licence}" in shown.out
     assert "no commercial use" in shown.err
 

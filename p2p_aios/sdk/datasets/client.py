@@ -111,10 +111,11 @@ class DatasetDetails:
     """Its folder on the storage network."""
 
     def __post_init__(self) -> None:
-        if self.terms and (why := find_contradiction(self.licence, self.terms)):
+        if why := find_contradiction(self.licence, self.terms or DEFAULT_TERMS):
+            remedy = "make the two agree" if self.terms else "add --use no-restriction"
             raise Invalid(
                 "licence_contradicts_terms",
-                f"{why}. Nothing is registered: leave out --license, or make the two agree",
+                f"{why}. Nothing is registered: leave out --license, or {remedy}",
             )
 
 
@@ -242,11 +243,6 @@ class DatasetClient:
         """The action that `register` sends, with all that it would publish. Raises as `cards`."""
         folder = Path(folder)
         terms, owner = details.terms or DEFAULT_TERMS, self._storage.key
-        if why := find_contradiction(details.licence, terms):
-            self._on_warning(
-                f"warning: {why}. That is the default; --use no-restriction agrees with this "
-                "licence"
-            )
         dataset = read_manifest(folder)
         _, commitment = commit_dataset(dataset, OwnerKeys(owner))
         name, today = details.name or folder.absolute().name, datetime.now(UTC).date()
