@@ -15,7 +15,6 @@ from p2p_aios.system.terminal import warn
 class Protection(Enum):
     """How a cluster keeps strangers out."""
 
-    NONE = auto()
     TOKEN = auto()
     """Without TLS. Its head is on this machine."""
     TLS = auto()
@@ -47,7 +46,13 @@ def check_admission(address: str, token_file: Path | None) -> Protection:
         )
     if answer == b"plain":
         raise _unencrypted(address)
-    found = {b"open": Protection.NONE, b"accepted": Protection.TOKEN, b"encrypted": Protection.TLS}
+    if answer == b"open":
+        raise Invalid(
+            "ray_unprotected",
+            f"the Ray cluster at {address} has no authentication, so anybody could run code "
+            "beside your data; start its head with `aios worker head`, or with RAY_AUTH_MODE=token",
+        )
+    found = {b"accepted": Protection.TOKEN, b"encrypted": Protection.TLS}
     if answer not in found:
         why = f"the program at {address} does not answer as the head of a Ray cluster"
         raise Unavailable("head_unreachable", why, Trait.AGAIN)
@@ -56,26 +61,15 @@ def check_admission(address: str, token_file: Path | None) -> Protection:
 
 def check_protection(address: str, token_file: Path) -> None:
     """As `check_admission`, for a raylet or gateway. The head must be protected as ours are."""
-    protection = check_admission(address, token_file)
-    if protection is Protection.NONE:
-        raise Invalid(
-            "ray_unprotected",
-            f"the Ray cluster at {address} has no authentication, so anybody could run "
-            "code on this machine; start its head with `aios worker head`",
-        )
-    if protection is Protection.TOKEN and is_encrypted(address):
+    if check_admission(address, token_file) is Protection.TOKEN and is_encrypted(address):
         raise _unencrypted(address)
 
 
-def warn_if_unprotected(address: str, token_file: Path | None) -> None:
-    """Tell the user if others can use the cluster, too. Raises as `check_admission`."""
+def check_own_cluster(address: str, token_file: Path | None) -> None:
+    """As `check_admission`, for `--ray`. It also tells the user if others can read the token."""
+    check_admission(address, token_file)
     _, place = find_token(token_file)
-    if check_admission(address, token_file) is Protection.NONE:
-        warn(
-            f"warning: the Ray cluster at {address} has no authentication, so whoever reaches it "
-            "can run code beside your data; start it with RAY_AUTH_MODE=token"
-        )
-    elif isinstance(place, Path) and place.stat().st_mode & 0o077:
+    if isinstance(place, Path) and place.stat().st_mode & 0o077:
         warn(f"warning: other users may read the token of the cluster; run: chmod 600 {place}")
 
 

@@ -1,6 +1,6 @@
 """The door for whoever starts a Ray cluster, or adds a machine to one. It imports no Ray."""
 
-from compute.cluster.admission import warn_if_unprotected
+from compute.cluster.admission import check_own_cluster
 from compute.cluster.attaching import run_attached
 from compute.cluster.head import (
     HeadConfig,

@@ -22,9 +22,6 @@ def join_cluster(address: str, token_file: Path | None, node_ip: str | None = No
     set_environment(os.environ, token_file)
     if protection is Protection.TLS:
         secure_driver(find_token(token_file)[0], parse_host_port(address)[0], node_ip)
-    elif protection is Protection.NONE:
-        # Otherwise this driver would refuse the calls of the cluster's workers.
-        os.environ["RAY_AUTH_MODE"] = "disabled"
     # Imported here, because ray reads the environment when it is loaded.
     from compute.cluster.driver import open_driver
 

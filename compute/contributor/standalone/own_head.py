@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import trio
 
-from compute.cluster.admission import warn_if_unprotected
+from compute.cluster.admission import check_own_cluster
 from compute.cluster.environment import AUTO_ADDRESS, address_here, parse_host_port, short_folder
 from compute.cluster.head import HeadConfig, choose_dashboard_port, describe_head, serve_head
 from compute.cluster.leftovers import end_leftovers
@@ -70,7 +70,7 @@ async def open_cluster(
     if wish is None:
         yield ComingCluster(None, trio.lowlevel.checkpoint)
     elif isinstance(wish, OwnCluster):
-        check = partial(warn_if_unprotected, wish.address, wish.token_file)
+        check = partial(check_own_cluster, wish.address, wish.token_file)
         state = ClusterState(folder, wish)
         with naming_cluster(folder, wish.address, wish.token_file):
             async with open_tasks() as nursery:

@@ -34,7 +34,7 @@ class Clustered:
 
 def check_cluster(address: str, token_file: Path | None) -> None:
     """Check the options of a cluster. Raises typer.BadParameter, and as `check_admission`."""
-    from compute.cluster.api import warn_if_unprotected
+    from compute.cluster.api import check_own_cluster
 
     checked(parse_host_port)(address)
-    warn_if_unprotected(address, token_file)
+    check_own_cluster(address, token_file)

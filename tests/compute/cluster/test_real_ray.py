@@ -16,14 +16,14 @@ import psutil
 import pytest
 import trio
 
-from compute.cluster.admission import check_admission, warn_if_unprotected
+from compute.cluster.admission import check_admission, check_own_cluster
 from compute.cluster.environment import ensure_token, short_folder
 from compute.cluster.leftovers import processes_of
 from compute.cluster.ports import MACHINE_PORTS
 from compute.cluster.ray_files import logs_of
 from compute.contributor.standalone.own_cluster import ClusterRunner, OwnCluster
 from compute.contributor.standalone.own_head import OwnHead, open_cluster
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import python_command
 from p2p_aios.system.cores import count_cores
 from testnet.folder.ports import choose_ports
@@ -133,7 +133,7 @@ async def test_a_worker_starts_real_ray_to_which_its_machines_come_back(tmp_path
             await trio.to_thread.run_sync(until, "joined")
 
 
-def test_a_cluster_without_authentication_is_used_with_a_warning(tmp_path, capsys):
+def test_a_cluster_without_authentication_is_refused(tmp_path):
     port, agent = choose_ports(2)
     address, token = f"127.0.0.2:{port}", tmp_path / "token"
     ensure_token(token)
@@ -151,10 +151,13 @@ def test_a_cluster_without_authentication_is_used_with_a_warning(tmp_path, capsy
     with running(*watched, RAY_AUTH_MODE="disabled") as until:
         until("Ray runtime started")
         for given in (None, token):
-            warn_if_unprotected(address, given)
-            assert "has no authentication" in capsys.readouterr().err
-        with closing(ClusterRunner(OwnCluster(address, token), "cpu")) as runner:
-            assert list(runner.map(len, [bytes(1 << 20)])) == [1 << 20]
+            with pytest.raises(Invalid, match=r"ray_unprotected.*RAY_AUTH_MODE=token"):
+                check_own_cluster(address, given)
+        with (
+            pytest.raises(Invalid, match="ray_unprotected"),
+            closing(ClusterRunner(OwnCluster(address, token), "cpu")) as runner,
+        ):
+            list(runner.map(len, [b"rows"]))
         with running(*WORKER, "attach", address, "--token-file", token) as refused:
             refused("[ray_unprotected]")
     shutil.rmtree(short_folder(tmp_path))
