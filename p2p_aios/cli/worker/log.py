@@ -22,6 +22,7 @@ from p2p_aios.cli.shell.arguments import JsonOption, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.verdicts import EXIT_UNPROVEN
 from p2p_aios.cli.worker.studies import SiteFolder
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
@@ -63,7 +64,7 @@ def log(
     """Show what has left this contributor: by request, or the entries of one request.
 
     Only --check needs a node. It fails if the log and the chain differ, or if a study has had
-    other sites than its request has shown.
+    other sites than its request has shown. Status 3 means that something is unproven.
 
     \b
     aios worker log
@@ -105,6 +106,8 @@ def log(
     if check and check.mismatches:
         why = "the log differs from the chain; was it edited, or restored from a backup?"
         raise Invalid("site_log_differs", why)
+    if check and not check.is_complete:
+        raise typer.Exit(EXIT_UNPROVEN)
 
 
 @spread

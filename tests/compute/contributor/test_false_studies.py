@@ -289,7 +289,7 @@ async def test_the_log_check_finds_an_earlier_study_with_false_partners(clinics)
 
     clinics.node.withhold(id)
     status, said = await clinics.check_log()
-    assert (status, "✓" in said) == (0, False)
+    assert (status, "✓" in said) == (3, False)
     assert (
         f"? The node lacks the signed order, or the log the first step, of: {id.hex()[:12]}" in said
     )

@@ -225,8 +225,8 @@ async def test_the_chain_shows_what_the_log_lacks(tmp_path, monkeypatch):
             log.run(edit)
         words = ("--rpc", rig.urls[0], "worker", "log", "--check", "--folder", log.path.parent)
         status, out, errors = await trio.to_thread.run_sync(partial(AiosHere({}).run, *words))
-        assert bool(status) == ("✗" in out) == ("site_log_differs" in errors), errors
-        assert sum(f"\n{mark} " in out for mark in "✓?✗") == 1
+        assert ("✗" in out) == ("site_log_differs" in errors), errors
+        assert [mark for mark in "✓?✗" if f"\n{mark} " in out] == [{0: "✓", 1: "✗", 3: "?"}[status]]
         return out
 
     async with open_rig(tmp_path) as rig:
