@@ -19,8 +19,9 @@ from functools import cache, cached_property
 from http import HTTPStatus
 from io import BytesIO
 from pathlib import Path
-from typing import Any, BinaryIO, Final, TypeVar
-from urllib.parse import quote
+from typing import Any, BinaryIO, Final, Literal, TypeVar
+from urllib.parse import quote, urlsplit
+from urllib.request import getproxies, proxy_bypass
 
 import httpx2
 import huggingface_hub
@@ -35,6 +36,7 @@ from compute.pretrained.hashes import FileHasher
 from compute.pretrained.room import check_disk
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.progress import LongStep
+from p2p_aios.system.addresses import is_this_machine
 from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.system.paths import is_writable
 from p2p_aios.types.pretrained import HUB_PART
@@ -282,7 +284,8 @@ class HubSnapshot:
 
     def _ask(self, revision: str, file: str) -> huggingface_hub.HfFileMetadata | None:
         url, timeout_s = self._url(revision, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
-        return self._request(lambda: huggingface_hub.get_hf_file_metadata(url, timeout=timeout_s))
+        ask = huggingface_hub.get_hf_file_metadata
+        return self._request(lambda: ask(url, token=_choose_token(), timeout=timeout_s))
 
     def _request(self, send: Callable[[], _T], tries: int = 1) -> _T | None:
         """Ask until the hub is not busy. None if it has no such thing."""
@@ -393,6 +396,8 @@ class HubSnapshot:
             f"shows no {details.get('missing', 'model')} under this name and revision; a private "
             "model needs your token in HF_TOKEN"
         )
+        if _choose_token() is False:
+            why += "; a token is sent only if HF_ENDPOINT begins with https://"
         return Invalid(
             "unknown_pretrained",
             f"there is no folder {self.repository}, and Hugging Face {why}",
@@ -454,9 +459,20 @@ def _read_authorities() -> ssl.SSLContext:
     return read_authorities()
 
 
+def _choose_token() -> Literal[False] | None:
+    """None lets the library send the user's token, and False keeps it from a plain connection."""
+    with suppress(ValueError):
+        hub = urlsplit(constants.ENDPOINT)
+        # Unlike our own clients, the library's one also takes a proxy to this machine.
+        is_proxied = {"http", "all"} & {*getproxies()} and not proxy_bypass(hub.netloc)
+        if hub.scheme == "https" or (is_this_machine(hub.hostname or "") and not is_proxied):
+            return None
+    return False
+
+
 def _stream(url: str, span: str = "") -> AbstractContextManager[httpx2.Response]:
     """The client leaves the token out when it follows a redirection to another host."""
-    headers = build_hf_headers(headers={"Accept-Encoding": "identity"})
+    headers = build_hf_headers(token=_choose_token(), headers={"Accept-Encoding": "identity"})
     if span:
         headers["Range"] = f"bytes={span}"
     timeout_s = constants.HF_HUB_DOWNLOAD_TIMEOUT

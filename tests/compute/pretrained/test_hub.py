@@ -252,6 +252,25 @@ def test_what_is_no_name_is_not_asked_for(hub, name):
     assert not hub.requests
 
 
+@pytest.mark.parametrize("route", ["another machine", "HTTP_PROXY", "ALL_PROXY"])
+def test_the_token_never_takes_a_plain_connection(hub, monkeypatch, route):
+    huggingface_hub.get_session()  # The proxy is only named, so that the hub gets the requests.
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    if route.endswith("_PROXY"):
+        monkeypatch.setenv(route, hub.storage_url)
+    else:
+        monkeypatch.setattr(hub_module, "is_this_machine", lambda _: False)
+    assert open_pretrained(NAME).commit == hub.commit
+    hub.status = 401
+    with pytest.raises(Invalid, match=r"unknown_pretrained.*HF_ENDPOINT begins with https"):
+        open_pretrained(NAME, renew=True)
+    assert {(method, told["Authorization"]) for method, _, told in hub.requests} == {
+        ("HEAD", None),
+        ("GET", None),
+    }
+
+
 def test_a_commit_that_is_a_path_is_refused(hub):
     hub.commit = "../../elsewhere"
     with pytest.raises(Unavailable, match=r"hub_unavailable.*no commit"):
