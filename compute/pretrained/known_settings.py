@@ -151,7 +151,7 @@ TOKENIZER_CONFIG: Final = KnownKeys(
     is_local keep_accents local_files_only max_length name_or_path never_split pretokenize_regex
     processor_class remove_space response_(schema|template) sp_model_kwargs
     spaces_between_special_tokens stride trim_offsets truncation_strategy use_default_system_prompt
-    use_fast vocab_size .*_file unsloth_.*
+    use_fast vocab_size .*_file unsloth_.* return_(attention_mask|token_type_ids) trust_remote_code
     """,
     {"fix_mistral_regex": (False,)},
 )
@@ -173,7 +173,8 @@ PREPROCESSOR: Final = KnownKeys(
     """,
     {"do_pad": (False,)},
 )
-"""preprocessor_config.json of an image encoder. A feature or a job states the last line itself."""
+"""preprocessor_config.json of an image encoder. Of its last line, a job that embeds follows the
+crop. The job states the side itself, and a trained head has its own feature."""
 
 _FOR_TOKENIZER: Final = KnownKeys("model_max_length trust_remote_code", {"use_fast": (True,)})
 _FOR_MODEL: Final = KnownKeys("(torch_)?dtype attn_implementation use_cache trust_remote_code")
