@@ -140,6 +140,7 @@ def predict(
     """Predict the label of each row, with a trained model or a pretrained classifier of texts.
 
     The result has the columns `prediction`, `probability_CLASS` for each class, and `error`.
+    A model that reads tokens adds `is_cut`.
     Nothing is sent without `max_cost`.
     """
     request = "predict", read_features, rows, model, text, keep, read_wishes(options)

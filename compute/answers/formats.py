@@ -136,6 +136,10 @@ class OpenedModel(ABC):
         """Whether its rule of embedding takes the last token."""
         return self.embedding is not None and self.embedding.pooling is Pooling.LAST
 
+    def read_crop(self) -> ImageShaping | None:
+        """Read how its own files crop an image, if `image` takes the whole. Raises Invalid."""
+        return None
+
     @property
     def table_purpose(self) -> "TablePurpose | None":
         """What it knows of the columns of a table, for their reader."""

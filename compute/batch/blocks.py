@@ -45,6 +45,8 @@ class RowBlock:
     kept: Sequence[Sequence[Any]] = ()
     """The columns of `ReadingOptions.keep`, as arrays or scalars of pyarrow, after the paths of
     images; or whatever else its task needs to write the output. It is pickled."""
+    cut: Sequence[int] = ()
+    """The places of the texts that were cut while they were read, if no result will tell that."""
 
     @classmethod
     def of(cls, asked: Sequence[bytes | RowError], kept: Sequence[Sequence[Any]]) -> "RowBlock":

@@ -21,7 +21,7 @@ class ResultColumns(Protocol):
     value_bytes: int
     """Of the result of one row. 0 if they differ: `is_sound` then gets them singly."""
     is_prediction: bool
-    """Whether the output looks like that of `aios model predict`, which has no `is_cut`."""
+    """Whether the output looks like that of `aios model predict`."""
 
     def is_sound(self, values: bytes, /) -> bool:
         """Tell whether an honest worker could return these values, which follow one another."""

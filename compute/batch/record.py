@@ -31,7 +31,8 @@ class RequestReader(IntEnum):
     """Tables are read with `reads_types`. A label and the kept columns keep their types."""
     FOURTH = 4
     """Tables are read with `keeps_rows`. Durations and times that the model would misread are
-    refused, where the earlier rules only have a note."""
+    refused, where the earlier rules only have a note. A prediction from a text has the column
+    `is_cut`, and an image to embed is cropped as its model says."""
 
 
 @dataclass(frozen=True, slots=True)

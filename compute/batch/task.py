@@ -272,6 +272,17 @@ class TableTask(RowTask):
     def reads_types(self) -> bool:
         return self.request_reader >= RequestReader.THIRD
 
+    @property
+    def predicts_from_texts(self) -> bool:
+        """Whether it predicts from tokens, and so reads only the beginning of a long text."""
+        return False
+
+    @property
+    def has_cut_column(self) -> bool:
+        """Whether its output has the column `is_cut`."""
+        is_fourth = self.request_reader >= RequestReader.FOURTH
+        return not self._usual_columns.is_prediction or (is_fourth and self.predicts_from_texts)
+
     @cached_property
     def value_bytes(self) -> int:
         return self._usual_columns.value_bytes
@@ -282,7 +293,13 @@ class TableTask(RowTask):
 
     def _output(self, options: ReadingOptions) -> TableOutput:
         columns, has_files = self.columns(options), self.model.image is not None
-        return TableOutput(columns, options, has_files=has_files, reads_types=self.reads_types)
+        return TableOutput(
+            columns,
+            options,
+            has_files=has_files,
+            has_cut=self.has_cut_column,
+            reads_types=self.reads_types,
+        )
 
     def _answer_slices(self, rows: Sequence[bytes], step: int) -> Sequence[RowResult]:
         """A bad row fails alone: its slice is divided until it is found."""

@@ -78,16 +78,18 @@ class TableOutput:
         options: ReadingOptions,
         *,
         has_files: bool,
+        has_cut: bool,
         reads_types: bool = True,
     ) -> None:
         """With `has_files`, the rows are images, and the first column has their paths.
 
+        has_cut: whether it has the column `is_cut`.
         reads_types: as in `TablePurpose`. Without it, CSV and JSON get the ticks of durations.
         """
-        self._reads_types = reads_types
+        self._has_cut, self._reads_types = has_cut, reads_types
         self._columns, self._escapes = columns, options.escapes_formulas
         self._kept = (FILE_COLUMN, *options.keep) if has_files else options.keep
-        cut = [] if columns.is_prediction else ["is_cut"]
+        cut = ["is_cut"] if has_cut else []
         self._names = [*self._kept, *columns.names, *cut, "error"]
 
     def check(self) -> None:
@@ -120,9 +122,9 @@ class TableOutput:
         if self._reads_types and suffix != ".parquet":
             kept = [*map(plain_times, kept)]
             own = [plain_times(pa.chunked_array([column])) for column in own]
-        if not columns.is_prediction:
-            own.append(pa.array(np.isin(np.arange(count), cut)))
-        elif is_csv:
+        if self._has_cut:
+            own.append(pa.array(np.isin(np.arange(count), [*cut, *block.cut])))
+        if columns.is_prediction and is_csv:
             kept = [*map(kept_cells, self._kept, kept)]
         told = pa.array([f"{it.code}: {it.message}" for it in errors.values()], pa.string())
         return pa.table([*kept, *own, told.take(_spread(count, [*errors]))], self._names)

@@ -396,6 +396,7 @@ def write_predictions(
 ) -> list[str]:
     """CSV with a row for each of `table`: the columns `kept`, `prediction`, and the probabilities.
 
+    If a text is too long for the model, a column `is_cut` tells which.
     kept_from: the same rows, with the columns as they are to be copied.
     empty_rows: as in `LoadedTable`. They get no prediction, and a last column `error` says why.
     Returns notes for the user. Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`.
@@ -403,15 +404,19 @@ def write_predictions(
     model.check_predicts()
     source = table if kept_from is None else kept_from
     columns = [*map(plain_times, TableColumns(source).require(kept))]
-    names = [*kept, *prediction_names(model), *(["error"] if empty_rows else [])]
-    writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
     places = np.delete(np.arange(len(table)), list(empty_rows)) if empty_rows else None
     filled = table if places is None else table.take(places)
     start = predicted = cut = 0
     notes: list[str] = []
     with _naming_rows(places):
+        is_cut = inputs_of(model.features).find_cut(filled)
+        added = {"is_cut": (has_cut := is_cut.any()), "error": empty_rows}
+        names = [*kept, *prediction_names(model), *filter(added.get, added)]
+        writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
         for batch in model.predict_batches(filled, on_warning=notes.append, places=places):
             results = prediction_cells(batch)
+            if has_cut:
+                results.append(pa.array(is_cut[predicted:][: len(batch.values)]))
             if places is not None:
                 results = _spread(results, places[predicted:][: len(batch.values)] - start)
             rows = len(results[0])

@@ -156,6 +156,10 @@ class ColumnInputs:
         """The rows whose texts were too long."""
         return int(have_flag(x, CUT).sum()) if self.base else 0
 
+    def find_cut(self, table: pa.Table, /) -> npt.NDArray[np.bool_]:
+        """Tell for each row whether its text is too long. Raises as `transform`."""
+        return np.zeros(len(table), np.bool_)
+
     def describe_base(self) -> list[str]:
         """What a training leaves out of the pretrained model."""
         return []

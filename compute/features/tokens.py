@@ -5,10 +5,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float32s
-from compute.exact.token_rows import ANSWER, have_flag, write_token_row
+from compute.exact.token_rows import ANSWER, CUT, have_flag, write_token_row
 from compute.features.cells import CellUnfit, read_texts
 from compute.features.chats import chat_columns_of, parse_chat
 from compute.features.columns import TableColumns, naming_cell
@@ -59,6 +60,13 @@ class TextInputs(ColumnInputs):
             (tokens,), cut = coder.encode_texts([text.strip()[:most]], length, side="right")
             write_token_row(row, tokens[:length], (), bool(cut) or len(text) > most)
         x[:] = coded[distinct.indices]
+
+    def find_cut(self, table: pa.Table) -> npt.NDArray[np.bool_]:
+        is_cut, step = np.zeros(len(table), np.bool_), self.rows_at_once
+        for start in range(0, len(table), step):
+            x = self.transform(table.slice(start, step), start)
+            is_cut[start : start + step] = have_flag(x, CUT)
+        return is_cut
 
 
 class ChatInputs(TextInputs):

@@ -5,7 +5,7 @@ from typing import ClassVar
 
 import numpy as np
 
-from compute.exact.pixels import Pixels
+from compute.exact.pixels import Pixels, resize
 from compute.images.formats import check_size
 
 
@@ -46,3 +46,15 @@ class ImageShaping:
         if round(wanted) != short:
             short, long = max(1, round(wanted)), int(wanted * long / short)
         return (short, long) if height <= width else (long, short)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResizedCrop(ImageShaping):
+    """The part of an image that a model's processor keeps, at the side that a job states."""
+
+    side: int
+
+    def apply(self, pixels: Pixels) -> Pixels:
+        kept = super().apply(pixels)
+        height, width, _ = kept.shape
+        return resize(lambda start, stop: kept[:, start:stop], height, width, self.side)

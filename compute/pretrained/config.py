@@ -80,7 +80,7 @@ def read_config(path: ModelFile) -> Architecture | ImageArchitecture:
 
 
 def read_preprocessor(path: ModelFile, sizes: ImageArchitecture) -> ImageArchitecture:
-    """How pixels are normalized. How the makers resize and crop them does not count.
+    """How pixels are normalized. Whoever reads the images resizes and crops them.
 
     Raises as `read_config`.
     """

@@ -1,18 +1,23 @@
 """Applies a model to a user's file: a table, an image, or a folder of images. It needs no node."""
 
+import csv
+import os
+import re
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 import pyarrow as pa
 
+from compute.batch.api import RECORD_SUFFIX
 from compute.export.api import TrainedModel, own_paths, write_predictions
 from compute.export.scoring import TableScore, score_table
 from compute.features.document import ImageFeature, image_of
 from compute.images.folders import endangered
 from compute.planning.api import OnWarning, open_table, refuse_overwriting, warn_of_text
+from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import LoadedTable
 
@@ -20,6 +25,8 @@ if TYPE_CHECKING:
     from compute.sdk.image_results import ImageRun
 
 __all__: list[str] = []
+HEADER_CHARS_MAX: Final = 1 << 20
+_LAST_COLUMN: Final = re.compile("prediction|probability_.*|is_cut|error")
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +98,22 @@ class FileRun:
 def check_output(out: Path, file: Path, model: Path, features: Path | None) -> None:
     """Raises Invalid(`output_is_input`) if predictions would replace what they are made from."""
     refuse_overwriting(out, endangered(file, out), features, *own_paths(model))
+
+
+def check_replaceable(out: Path) -> None:
+    """Refuse to replace anything but earlier predictions. Raises Invalid(`file_exists`).
+
+    The output of a job has been paid for, and a column after the results is the user's own work.
+    """
+    if not os.path.isfile(out):
+        return
+    with suppress(OSError, csv.Error), out.open(errors="replace", newline="") as file:
+        if not (header := next(csv.reader([file.readline(HEADER_CHARS_MAX)]))) and not file.read(1):
+            return
+        is_predicted = "prediction" in header and _LAST_COLUMN.fullmatch(header[-1])
+        if is_predicted and not os.path.exists(f"{out}{RECORD_SUFFIX}"):
+            return
+    raise Invalid("file_exists", f"{out} exists; name another --out, or add --overwrite")
 
 
 def _as_stored(loaded: LoadedTable) -> pa.Table:

@@ -186,7 +186,7 @@ def _check_kept(task: RowTask, options: ReadingOptions, kept: list[str]) -> None
     taken = {*ANSWER_COLUMNS}
     if isinstance(task, TableTask):
         own = task.columns(options)
-        taken = {*own.names, "error", *([] if own.is_prediction else ["is_cut"])}
+        taken = {*own.names, "error", *(["is_cut"] if task.has_cut_column else [])}
     for name in kept:
         if name in taken:
             why = f"the results have a column {quoted(name)} too; rename yours, or `keep` others"

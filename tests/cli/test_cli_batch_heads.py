@@ -1,6 +1,7 @@
 """`aios job run` with pretrained classifiers and cross-encoders."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,7 @@ import pytest
 from compute.answers.api import skills_of
 from compute.batch.api import choose_model, read_entries, rebuild_results
 from compute.batch.parts import RowResult
+from compute.batch.record import RequestReader
 from p2p_aios.types.answers import Skill
 from tests.compute.batch.local_runs import run_file
 from tests.compute.batch.test_calculating import results_of
@@ -44,6 +46,31 @@ def test_classes_are_those_of_the_skill_and_follow_a_threshold(run):
         assert rows[0]["prediction"] == expected
     results = results_of(chosen, [{"text": "a"}, {"text": "long " * 99}])
     assert [result.is_cut for result in results] == [False, True]
+
+
+def test_a_row_tells_that_its_text_was_cut(run):
+    Path("long.csv").write_text(f"text\nshort\n{'long ' * 99}\n")
+    rows = rows_of(run, "predict", "long.csv", "--model", "classifier")
+    assert [row["is_cut"] for row in rows] == [False, True]
+    third = replace(choose_model("predict", "classifier"), request_reader=RequestReader.THIRD)
+    run_file("long.csv", "old.csv", third)
+    assert "is_cut" not in Path("old.csv").read_text()
+
+
+def test_predictions_replace_only_earlier_predictions(run):
+    Path("one.csv").write_text("text\nabba\n")
+    predict, out = ("model", "predict", "classifier", "one.csv", "-o", "o.csv"), Path("o.csv")
+    out.touch()
+    assert [run(*predict).code for _ in range(2)] == [0, 0]
+    header = out.read_text().splitlines()[0]
+    for content in "id,age\n1,2\n", f"{header},my remark\n", "\nnotes", "\0":
+        out.write_text(content)
+        assert "[file_exists]" in run(*predict).err
+        assert out.read_text() == content
+    assert run(*predict, "--overwrite").code == 0
+    assert out.read_text().startswith(header)
+    run("job", "run", "predict", "one.csv", "--model=classifier", "--local", "-o", "job.csv")
+    assert "[file_exists]" in run(*predict[:-1], "job.csv").err
 
 
 def test_scores_are_those_of_the_skill(run):

@@ -111,6 +111,7 @@ def test_the_buyer_tokenizes_and_pads_only_for_a_fixed_length():
     Path("bert/config.json").write_text('{"max_position_embeddings": 4}')
     out = predict(source, "bert", notes := [])
     assert out["ids"] == [[1, 2, 3], None, [1, 3, 2, 3]]
+    assert out["is_cut"] == [False, False, True]
     assert notes == ["texts that are cut at 4 tokens: 1"]
     assert not any(b"[CLS]" in blob for blob in fit(source, "bert").blobs)
     pairs = table("query,document", "a,b b", name="pairs.csv")

@@ -15,7 +15,7 @@ from compute.batch.columns import ResultColumns, VectorColumns, float_result
 from compute.batch.embedding_requests import EmbeddingRequests, has_requests
 from compute.batch.encoder_task import EncoderTask
 from compute.batch.parts import RowResult
-from compute.batch.record import ReadingOptions
+from compute.batch.record import ReadingOptions, RequestReader
 from compute.batch.task import BYTES_PER_TOKEN
 from p2p_aios.errors import Invalid
 
@@ -44,7 +44,8 @@ class EmbedTask(EncoderTask):
             return gather_rows(requests.read(notes))
         table = self.open_input(path, options, notes)
         if self.model.image is not None:
-            return table.read_images(self.model.image, PIXELS)
+            crop = self.model.read_crop() if self.request_reader >= RequestReader.FOURTH else None
+            return table.read_images(crop or self.model.image, PIXELS)
         return table.read_text("embed", "embedded")
 
     def calculate(self, rows: Sequence[Json]) -> list[RowResult]:

@@ -19,6 +19,10 @@ from p2p_aios.errors import Invalid
 
 
 class PredictTask(EncoderTask):
+    @property
+    def predicts_from_texts(self) -> bool:
+        return True
+
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         if not options.text and options.table.text:
             named, *others = options.table.text

@@ -62,6 +62,10 @@ class GraphTask(TableTask):
 
 
 class GraphPredictTask(GraphTask):
+    @property
+    def predicts_from_texts(self) -> bool:
+        return self._model.companions.tokens is not None
+
     def fitted_to(self, path: Path, options: ReadingOptions) -> Self:
         fit = partial(self._fit, path, options)
         return replace(self, model=fit(self._model).with_fields(refit=fit))

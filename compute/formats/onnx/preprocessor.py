@@ -58,7 +58,7 @@ _WARPED_SIDE: Final = 384
 """From this size on, ConvNext's processor does not crop."""
 
 
-def read_shaping(given: Mapping[str, Any], pixels: GraphInput) -> ImageShaping:
+def read_shaping(given: Mapping[str, Any], pixels: GraphInput | None = None) -> ImageShaping:
     """Find how images are resized. Raises Invalid: `graph_unsupported`, `pretrained_malformed`."""
     kind, settings = _complete(given)
     if settings["resample"] not in range(6):
@@ -80,7 +80,7 @@ def read_shaping(given: Mapping[str, Any], pixels: GraphInput) -> ImageShaping:
             raise _malformed("crop_pct must be a number from 0.1 to 1")
     elif settings["do_resize"]:
         shaping = replace(shaping, size=_sides(size))
-    if sides := shaping.crop or shaping.size:
+    if pixels and (sides := shaping.crop or shaping.size):
         shape = (1, 3, *sides) if pixels.source is InputSource.PIXELS else (1, *sides, 3)
         if not pixels.takes(shape):
             raise _malformed(f"it makes images of the shape {shape}; the model takes {pixels.axes}")

@@ -115,19 +115,16 @@ def _read_table(source: TableInput, model: "Companions", rows_max: int) -> Quest
 def _read_texts(
     source: TableInput, model: "Companions", tokens: "TextTokens", rows_max: int
 ) -> Questions:
-    cut = 0
-
-    def encode(*texts: str) -> bytes | RowError:
-        nonlocal cut
+    def encode(*texts: str) -> tuple[bytes | RowError, bool]:
         if not all(map(str.strip, texts)):
-            return _BLANK
+            return _BLANK, False
         try:
             tensors, is_cut = tokens.encode(texts)
         except Invalid as fault:
-            return RowError(fault.code, fault.message)
-        cut += is_cut
-        return encode_numbers(tensors)
+            return RowError(fault.code, fault.message), False
+        return encode_numbers(tensors), is_cut
 
+    cut = 0
     with source.open() as table:
         (names,) = find_columns(model, table.header, source.options, source.notes)
         for part in table.slice_texts(names, rows_max):
@@ -135,7 +132,10 @@ def _read_texts(
             for name in names:
                 with naming_cell(name):
                     columns.append(as_text(part[name]).to_pylist())
-            yield table.block_of_rows(part, map(encode, *columns))
+            rows = [*map(encode, *columns)]
+            places = [place for place, (_, is_cut) in enumerate(rows) if is_cut]
+            cut += len(places)
+            yield replace(table.block_of_rows(part, (row for row, _ in rows)), cut=places)
     if cut:
         source.notes.append(f"texts that are cut at {tokens.context:,} tokens: {cut:,}")
 

@@ -52,6 +52,10 @@ class TrainedPredictTask(TableTask):
     def rows_together(self) -> int:
         return super().rows_together if self.model.base else ROWS_TOGETHER
 
+    @property
+    def predicts_from_texts(self) -> bool:
+        return self.model.base is not None and self.model.image is None
+
     def read(self, path: Path, options: ReadingOptions, notes: list[str]) -> Questions:
         source = self.open_input(path, options, notes)
         if (image := self.model.image) is not None:
@@ -162,8 +166,7 @@ def _predict_table(model: TrainedModel, table: pa.Table) -> Sequence[RowResult]:
     outputs = np.concatenate(batches).astype("<i4")
     if not any(counts):
         return EvenResults(outputs.tobytes(), outputs[0].nbytes)
-    inputs = inputs_of(model.features)
-    cut = [bool(inputs.count_cut(x[np.newaxis])) for x in inputs.transform(table)]
+    cut = inputs_of(model.features).find_cut(table).tolist()
     return [RowResult(z.tobytes(), is_cut=own) for z, own in zip(outputs, cut, strict=True)]
 
 

@@ -6,7 +6,7 @@ or null. The version of this format is that of the exact pass.
 
 import os
 import re
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
 from functools import cached_property, partial
 from math import isqrt
 from pathlib import Path
@@ -19,7 +19,9 @@ from compute.engines import FORMATS, TRANSFORMER_FORMATS, load_code
 from compute.exact import transformer
 from compute.features.document import ImageFeature
 from compute.formats.transformers.pixels import PixelEmbedSkill
+from compute.images.shaping import ResizedCrop
 from compute.pretrained.api import (
+    PREPROCESSOR,
     Pretrained,
     check_use,
     embedding_rule,
@@ -121,6 +123,15 @@ class TransformersModel(OpenedModel):
     @property
     def pretrained(self) -> Pretrained:
         return find_base(self.base)
+
+    def read_crop(self) -> ResizedCrop | None:
+        # Imported here: every search for the format of a name loads this module.
+        from compute.formats.onnx.preprocessor import read_shaping
+
+        if self.image is None:
+            return None
+        shaping = read_shaping(self.pretrained.settings(PREPROCESSOR))
+        return ResizedCrop(*astuple(shaping), side=self.image.side) if shaping.crop else None
 
     def brought(self) -> OpenedModel | None:
         return None if self.base.name or self.is_gguf else self._packed

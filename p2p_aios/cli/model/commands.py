@@ -213,6 +213,9 @@ def predict(
     positive: ModelPositiveOption = None,
     threshold: ModelThresholdOption = None,
     columns: InputColumnsOption = None,
+    overwrite: Annotated[
+        bool, typer.Option("--overwrite", help="Also replace a file that has no predictions.")
+    ] = False,
 ) -> None:
     """Predict the label of each row of a table, with the probability of each class, if any.
 
@@ -226,7 +229,7 @@ def predict(
     aios model predict model.onnx claims.csv -o predictions.csv
     aios model predict leaves photos/ -o predictions.csv
     """
-    from compute.sdk.predicting import FileRun, check_output
+    from compute.sdk.predicting import FileRun, check_output, check_replaceable
 
     if out is None and current().is_json:
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
@@ -234,6 +237,8 @@ def predict(
         check_output(out, file, Path(model), flags.features)
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
+        if not overwrite:
+            check_replaceable(out)
     if (is_graph := is_onnx(model, flags, last, columns)) or is_pretrained(model):
         decides = positive or threshold is not None
         if not is_graph and (last or flags.features or flags.modules or decides):

@@ -1,16 +1,21 @@
 """A setting of a model is followed or refused, and stored work keeps its results."""
 
 import json
+from base64 import b64decode
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
 import pytest
+from PIL import Image
 
 from compute.answers.api import ModelUse, open_model
 from compute.answers.skills import canonical
 from compute.batch.api import choose_model
 from compute.batch.calculating import answer_rows
+from compute.batch.record import ReadingOptions, RequestReader
 from compute.exact.transformer.sampling import TokenSampling
+from compute.images.decoding import read_image
 from compute.pretrained import known_settings
 from compute.pretrained.api import FAMILIES, accept_bases, check_trainable, open_base
 from compute.sdk.pretrained import Assistant, open_pretrained
@@ -138,6 +143,34 @@ def test_a_head_and_an_image_encoder_refuse_what_they_do_not_follow(tmp_path):
     change(write_image_model(tmp_path / "images") / "preprocessor_config.json", do_pad=True)
     with pytest.raises(Invalid, match="'do_pad' of preprocessor_config"):
         choose_model("embed", tmp_path / "images")
+
+
+def test_a_job_embeds_the_part_of_an_image_that_transformers_keeps(tmp_path):
+    transformers = pytest.importorskip("transformers")
+    cropping = {"size": {"shortest_edge": 40}, "crop_size": {"height": 32, "width": 32}}
+    folder = write_image_model(tmp_path / "images")
+    change(
+        folder / "preprocessor_config.json", image_processor_type="BitImageProcessor", **cropping
+    )
+    photo = Image.fromarray(np.random.default_rng(0).integers(256, size=(60, 90, 3), dtype="u1"))
+    photo.save(file := tmp_path / "photo.png")
+    peer = transformers.BitImageProcessorPil(**cropping, do_rescale=False, do_normalize=False)
+    kept = np.asarray(peer(photo)["pixel_values"][0], np.uint8).transpose(1, 2, 0)
+
+    def read_sent(task):
+        ((question,),) = (block.questions for block in task.read(file, ReadingOptions(), []))
+        return b64decode(json.loads(question)["pixels"])
+
+    task = choose_model("embed", folder)
+    assert read_sent(task) == read_sent(replace(task, model=task.model.brought())) == kept.tobytes()
+    stored = replace(task, request_reader=RequestReader.THIRD)
+    assert read_sent(stored) == read_image(file, 32).tobytes() != kept.tobytes()
+
+
+def test_only_the_request_decides_how_tokens_are_drawn(tmp_path):
+    advice = {"do_sample": True, "temperature": 2.0, "top_k": 50, "repetition_penalty": 2.0}
+    advising = write_llama(tmp_path / "advising", **advice, max_new_tokens=1)
+    assert list_usual_tokens(advising) == list_usual_tokens(write_llama(tmp_path / "plain"))
 
 
 @pytest.mark.parametrize("family", FAMILIES)

@@ -1,5 +1,7 @@
 """Fine-tunings without torch: rows of tokens, exact scores, prices, and who may use which base."""
 
+import csv
+import io
 import json
 import shutil
 from dataclasses import replace
@@ -17,6 +19,7 @@ from compute.exact.quantize import ONE, quantize
 from compute.exact.shard import Shard, make_shard, read_shard
 from compute.exact.token_rows import CUT, have_flag, read_token_row
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.export.api import write_predictions
 from compute.export.scoring import score_table
 from compute.features.encoding import format_features, parse_features
 from compute.features.transform import transform, transform_labelled
@@ -77,6 +80,9 @@ def test_cut_texts_are_counted(bert, llama):
     long = pa.table({"text": ["a" * 14, "a" * 15, "a" * 2_000_000], "intent": ["fees"] * 3})
     model = model_of(plan(bert, texts(), max_tokens=16))
     assert [batch.cut for batch in model.predict_batches(long)] == [2]
+    write_predictions(model, long, out := io.BytesIO(), empty_rows=[1])
+    rows = csv.DictReader(out.getvalue().decode().splitlines())
+    assert [row["is_cut"] for row in rows] == ["false", "", "true"]
     assert score_table(model, long).notes == ("texts of 'text' that are cut after 16 tokens: 2",)
     table = pa.table({"messages": [chat("a", "b"), chat("a", "b" * 20), chat("a" * 20, "b")]})
     rows = transform_labelled(plan(llama, chats(), max_tokens=16).features, table)

@@ -77,11 +77,16 @@ def move_files(old: Path, new: Path) -> None:
 
 
 def read_output(file: str):
-    """Read a batch's output for a comparison. The bytes of Parquet name the library's version, and
-    chats have gained a remark since 0.13.1."""
+    """Read a batch's output for a comparison. The bytes of Parquet name the library's version,
+    chats have gained a remark since 0.13.1, and predictions from texts a column since 0.15.0."""
     if file.endswith(".parquet"):
         return pyarrow.parquet.read_table(file)
-    return re.sub(rb', "schema_narrowed": "[^"]*"', b"", Path(file).read_bytes())
+    content = Path(file).read_bytes()
+    if re.match(rb'.*"prediction": .*"is_cut"', content):
+        content = re.sub(rb', "is_cut": \w+', b"", content)
+    elif re.match(rb".*prediction,.*,is_cut,error", content):
+        content = re.sub(rb",(?:is_cut|true|false)(?=,)", b"", content)
+    return re.sub(rb', "schema_narrowed": "[^"]*"', b"", content)
 
 
 def _move_records(file: Path, table: str, column: str, where: str, old: Path, new: Path) -> None:
