@@ -154,7 +154,7 @@ def test_a_cluster_without_authentication_is_refused(tmp_path):
             with pytest.raises(Invalid, match=r"ray_unprotected.*RAY_AUTH_MODE=token"):
                 check_own_cluster(address, given)
         with (
-            pytest.raises(Invalid, match="ray_unprotected"),
+            pytest.raises(Unavailable, match=r"ray_failed.*ray_unprotected"),
             closing(ClusterRunner(OwnCluster(address, token), "cpu")) as runner,
         ):
             list(runner.map(len, [b"rows"]))
