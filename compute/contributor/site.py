@@ -80,7 +80,10 @@ class RunningSite:
         if JobKind.TRAIN in policy.kinds:
             lines.append(f"least protection {protection_text(consent.protection)}")
             if not (consent.accepts_terms(None) or policy.needs_approval):
-                lines.append("trains only with masks, an ε or a privacy budget; see --protection")
+                lines.append(
+                    "trains only with an ε, a privacy budget, or masks among partners; see "
+                    "--protection and --partner"
+                )
         if policy.batches:
             lines.append(f"runs batches: {', '.join((TABLES_ONLY, *policy.batches.bases.names))}")
             lines.append("runs anybody's training jobs with these models, on rows that they bring")

@@ -74,14 +74,20 @@ class TrainingTable:
         return UsedData(self.name, sha256(x.tobytes()), ("y", "x"), len(x))
 
     def check_private(self, task: SubmitTask | None) -> None:
-        """task: as for `is_private_task`. A privacy budget gives an ε to every training.
+        """task: as for `Consent.accepts_terms`. A privacy budget gives an ε to every training.
 
-        Raises Invalid(`task_not_private`), Unavailable(`data_awaited`).
+        Raises Invalid: `task_not_private`, `unknown_partner`. Raises Unavailable(`data_awaited`).
         """
         if self._consent.accepts_terms(task) or self.budget.limit is not None:
             return
         if self._rows is None:  # The data may bring a budget along.
             raise Unavailable("data_awaited", "the contributor has not read its data yet")
+        if task is not None and task.masking is not None:
+            raise Invalid(
+                "unknown_partner",
+                "the submitter could hold all other masks, and read the update; to take part, name "
+                "the other sites with --partner, or trust them with --any-partner",
+            )
         raise Invalid(
             "task_not_private",
             f"the update would be public, without masks or an ε of at most {MEANINGFUL_MAX}; to "

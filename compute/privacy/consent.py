@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from compute.privacy.budget import DELTA, is_private_task, limit_of
+from compute.privacy.budget import DELTA, is_meaningful, limit_of
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
@@ -47,15 +47,15 @@ class Consent:
     bases: AllowedBases = NONE_ALLOWED
     """The pretrained models that it fine-tunes."""
     partners: frozenset[Address] | None = frozenset()
-    """With whom it shares masks and noise in masked rounds. None: with all whom a task names.
-    Empty: its noise with nobody, and the masks of a task without shared noise with anybody."""
+    """With whom it shares masks and noise in masked rounds. None: with anybody. Empty: its noise
+    with nobody, and its masks only in a task that it would also accept without them."""
     colluders: int = 1
     """Shared noise must withstand at least so many of them."""
     delta: float = DELTA
     """Of the budget `epsilon_max`."""
     is_private_only: bool = True
-    """Whether it trains only with masks, an ε, a privacy budget, or the approval of the task. An
-    owner who sets `dp_sgd` to None has agreed to less."""
+    """Whether it trains only with an ε, masks among `partners`, a privacy budget, or the approval
+    of the task. An owner who sets `dp_sgd` to None has agreed to less."""
 
     @property
     def protection(self) -> Protection:
@@ -92,8 +92,17 @@ class Consent:
         return DpSgd.of(asked)
 
     def accepts_terms(self, task: SubmitTask | None) -> bool:
-        """Whether it would train for this task without a privacy budget, and without asking."""
-        return is_private_task(task) or not self.is_private_only or self.dp_sgd is None
+        """Whether it would train for this task without a privacy budget, and without asking.
+
+        Masks count only if the owner has said with whom it shares them, because they hide nothing
+        from a submitter who has all other seats. task: None for a job, or a task without terms.
+        """
+        if not self.is_private_only or self.dp_sgd is None:
+            return True
+        if task is None:
+            return False
+        has_partners = self.partners is None or bool(self.partners)
+        return is_meaningful(task.guarantee) or (task.masking is not None and has_partners)
 
     def check_submitter(self, owner: Address, submitter: Address, *, is_task: bool) -> None:
         """Raises Invalid(`submitter_not_allowed`)."""

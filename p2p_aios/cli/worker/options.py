@@ -116,8 +116,8 @@ class ConsentOptions:
         LeastProtection,
         Option(
             help="The least protection of single rows that you accept. noise: as --clip and "
-            "--noise say, which guarantees nothing. private: that, and masks, an ε or your privacy "
-            "budget. With noise or none, public updates may show your rows."
+            "--noise say, which guarantees nothing. private: that, and an ε, your privacy budget, "
+            "or masks among partners. With noise or none, public updates may show your rows."
         ),
     ] = LeastProtection.PRIVATE
     clip: Annotated[
@@ -185,8 +185,8 @@ class ConsentOptions:
         bool,
         Option(
             "--any-partner",
-            help="Share the noise with all whom a task names. You trust that they are not the "
-            "submitter.",
+            help="Share masks and noise with any contributors of a task. You trust that they are "
+            "not the submitter.",
         ),
     ] = False
     colluders: Annotated[

@@ -47,9 +47,10 @@ from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.learning import Reason
 from p2p_aios.types.learning_work import InspectRound, RevealRound, judged_blobs
 from p2p_aios.types.masking import MaskStep
+from p2p_aios.types.model import TrainingPlan
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.privacy import cost_of
-from p2p_aios.types.protection import NO_PROTECTION
+from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION
 from p2p_aios.units import AIOS, Amount, Millis
 from tests.compute.lesson import blob_of
 from tests.ledger.learning.masked_round import BASE, MODEL, SHARD, X, masked_task
@@ -278,6 +279,21 @@ async def test_partners_bind_a_masked_task_without_an_epsilon(tmp_path, changes)
         await world.step()
         await world.step()
         assert len((await world.finish()).impacts) == 3
+
+
+@pytest.mark.parametrize("changes", [{}, {"contributors": ()}], ids=["named", "open"])
+async def test_by_default_masks_without_an_epsilon_need_partners(tmp_path, changes):
+    usual = Consent(CONSENT.submitters)
+    agreements = ({}, {"partners": None}, {"partners": CONSENT.partners}, {"epsilon_max": 1000})
+    async with hospitals(tmp_path) as world:
+        for worker, agreement in zip(MEMBERS, agreements, strict=True):
+            world.consents[worker] = replace(usual, **agreement)
+        plan = TrainingPlan(epochs=1, batch=25, learning_rate=10**7)
+        await world.submit(protection=DEFAULT_PROTECTION, plan=plan, **changes)
+        await world.step()
+        assert refusals_of(world) == {FIRST: "unknown_partner"}
+        assert world.secret(FIRST) is None, "it has not trained"
+    assert replace(usual, is_private_only=False).accepts_terms(world.spec)
 
 
 @pytest.mark.parametrize("has_guarantee", [False, True])
