@@ -117,9 +117,9 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
     assert "Nothing was sent" in aios(f"{PUBLISH} --dry-run").err
     assert aios("fairness list --json").json == []
     for wrong, status in (("--parity-gap 10", 1), ("--odds-gap x", 1), ("--f-per-row none", 2)):
-        aios(f"{PUBLISH} {wrong}", status)
+        aios(f"{PUBLISH} --yes {wrong}", status)
     for limit in ("0.01", "0.5", "0.02"):
-        aios(f"{PUBLISH} --parity-gap {limit}")
+        aios(f"{PUBLISH} --yes --parity-gap {limit}")
     assert "parity gap ≤ 0.500" in aios("fairness show 2").out
     assert "unknown_standard" in aios("fairness audit loans --standard 4 --key alice", 1).err
 
@@ -144,7 +144,7 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
     assert "✗ tallies" in aios("verify fairness loans --standard 3", 1).out
 
     pyarrow.csv.write_csv(odd(TEST).drop_columns("income"), "test.csv")
-    aios(PUBLISH)
+    aios(f"{PUBLISH} --yes")
     balance = aios("account show alice --json").json["balance"]
     assert "no column 'income'" in aios("fairness audit loans --standard 4 --key alice", 1).err
     assert aios("account show alice --json").json["balance"] == balance
@@ -155,7 +155,7 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
 
 
 def test_an_audit_is_repeated_after_its_blocks_are_pruned(aios, node):
-    aios(f"{PUBLISH} --parity-gap 0.5")
+    aios(f"{PUBLISH} --yes --parity-gap 0.5")
     aios("fairness audit loans --standard 1 --key alice --no-wait")
     aios("model export loans -o model")
     with node.paused():
@@ -167,11 +167,13 @@ def test_an_audit_is_repeated_after_its_blocks_are_pruned(aios, node):
 
 
 @pytest.mark.usefixtures("keys", "node")
-def test_a_terminal_asks_before_rows_become_public(run, tmp_path, monkeypatch):
+def test_rows_become_public_only_after_a_yes(run, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     pyarrow.csv.write_csv(odd(TEST), "test.csv")
-    for stream in (sys.stdout, sys.stderr):
-        monkeypatch.setattr(stream, "isatty", lambda: True)
+    for flags in ((), ("--json",)):
+        scripted = run(*PUBLISH.split(), *flags)
+        assert (scripted.code, "standard_unconfirmed" in scripted.out + scripted.err) == (1, True)
+    assert run("fairness", "list", "--json").json == []
     for answer, flags, standards in (("no", (), 0), ("yes", (), 1), ("no", ("--yes",), 2)):
         ours, theirs = pty.openpty()
         with open(ours, "wb", buffering=0) as keyboard, open(theirs) as terminal:

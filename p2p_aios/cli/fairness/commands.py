@@ -3,7 +3,6 @@
 Numpy and Arrow are imported where they are used, because `aios fairness --help` loads this file.
 """
 
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -25,7 +24,7 @@ from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_steps
-from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.errors import Invalid
@@ -58,13 +57,6 @@ def _columns(flag: str, verb: str) -> Any:
     return typer.Option(flag, metavar="COLUMN", help=f"{verb} this column. Repeat it.")
 
 
-def _ask_to_publish() -> None:
-    """Only a person is asked. A program that reads the output must not wait for an answer."""
-    is_watched = all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
-    if is_watched and not current().is_json and not is_confirmed():
-        raise Invalid("standard_unconfirmed", "nothing was sent; --yes agrees to this")
-
-
 @app.command()
 @spread
 def publish(
@@ -86,7 +78,7 @@ def publish(
     left_out: Annotated[list[str] | None, _columns("--leave-out", "Do not publish")] = None,
     is_dry: DryOption = False,
     kept: Annotated[list[str] | None, _columns("--keep", "Even as an identifier, publish")] = None,
-    yes: Annotated[bool, typer.Option("--yes", help="Do not ask at a terminal.")] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Publish the rows without asking.")] = False,
 ) -> None:
     """Publish a standard: audit rows, groups, ideal decisions and limits.
 
@@ -116,8 +108,8 @@ def publish(
     if is_dry:
         showing.tell_draft(draft)
         return
-    if not yes:
-        _ask_to_publish()
+    if not yes and not is_confirmed():
+        raise Invalid("standard_unconfirmed", "nothing was sent; --yes agrees to this")
     key, fee = signing.unlock(), signing.amount
 
     async def send(client: "Client") -> None:
