@@ -158,7 +158,7 @@ def find_zones(column: pa.ChunkedArray) -> set[bool]:
 def check_type(document: FeaturesDocument, use: ColumnUse, column: pa.ChunkedArray) -> None:
     """Refuse a column in which `doubt_type` finds a fault. Raises Invalid(`cell_unfit`).
 
-    Only the one who asks for a prediction calls this. Workers and validators never do, so that
+    Only the owner of the rows calls this. The workers and validators of a job never do, so that
     those of different releases agree about each row.
     """
     for why in doubt_type(document, use, column):

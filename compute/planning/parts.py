@@ -52,12 +52,13 @@ def write_rows(
     out: Path, table: Path, chosen: "FeaturesDocument", reading: TableOptions, warn: OnWarning
 ) -> dict[str, int]:
     """Save the inputs and labels of a table as an .npz file. Returns their sizes."""
-    from compute.features.api import inputs_of, transform_labelled
+    from compute.features.api import check_types, inputs_of, transform_labelled
     from compute.models.local_data import LocalData, write_prepared
     from compute.planning.split import locating
 
     loaded = tables.read_noted(table, reading, warn, chosen)
     with locating(loaded) as cells:
+        check_types(chosen, cells, with_label=True)
         data = transform_labelled(chosen, cells)
     tables.warn_of_unknown(chosen, loaded, warn)
     inputs = inputs_of(chosen)

@@ -13,6 +13,9 @@ the noise shows the number of rows. So each row gives one row, whatever its cell
   (`compute.training.trainer`) it becomes blank, too, and columns of lists, records or bytes count
   as missing. JSON has no types of columns, so its lists and records arrive here as text.
 
+A table is refused if the features would misread its durations or time zones. With protection, only
+the types of its columns decide that, so the times in a column of text are merely noted.
+
 A recommendation is never protected. Its rows are those of `compute.features.baskets`.
 """
 
@@ -34,6 +37,7 @@ from compute.features.api import (
     ScaledColumn,
     TableColumns,
     chat_columns_of,
+    check_types,
     count_unknown,
     find_groups,
     inputs_of,
@@ -53,6 +57,7 @@ from compute.features.document import (
 from compute.models.local_data import Labels, LocalData
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.tables.times import value_type
 from p2p_aios.types.fairness import columns_of, group_ranges
 
 UNKNOWN_SHARES: Final = (0.25, 0.75)
@@ -112,13 +117,14 @@ def apply_features(
 
     is_strict: only if it is protected.
 
-    Raises Invalid(`cell_unfit`) for a column of lists, records or bytes.
+    Raises Invalid(`cell_unfit`) for a column of lists, records or bytes, and as `check_types`.
     """
     if isinstance(kind := inputs_of(document), ChatInputs):
         return _apply_chats(kind, table, locate, is_protected, is_strict)
     table = table.rename_columns(document.column_names)
     if not kind.is_by_row:
         return _apply_baskets(document, table)
+    check_types(document, _sample_time_types(table) if is_protected else table, with_label=True)
     columns = TableColumns(table, document)
     notes = [*columns.doubt_types(document)]
     table = pa.table(columns.require(table.column_names), table.column_names)
@@ -218,6 +224,18 @@ def _find_known(document: FeaturesDocument, labels: pa.ChunkedArray) -> RowMask:
         with naming_cell(document.label.name):
             return number_levels(document.label, labels, ()) >= 0
     return ~np.isnan(cells.read_numbers(labels, {*map(cells.value_key, document.missing)}))
+
+
+def _sample_time_types(table: pa.Table) -> pa.Table:
+    """Make a row with the table's types of durations and timestamps, but none of its cells."""
+    kinds = {head.name: value_type(head.type) for head in table.schema}
+    return pa.table(
+        {
+            name: pa.array([0], kind)
+            for name, kind in kinds.items()
+            if pa.types.is_duration(kind) or pa.types.is_timestamp(kind)
+        }
+    )
 
 
 def _without_odd_columns(table: pa.Table, codes: Collection[str], notes: list[str]) -> pa.Table:
