@@ -6,12 +6,14 @@ declining for that would tell something about them. No warning changes the task.
 
 from collections.abc import Sequence
 from itertools import combinations
+from typing import Final
 
 import numpy as np
 
 from compute.features.api import (
     RowHashes,
     TableColumns,
+    check_types,
     count_common,
     find_identifiers,
     has_copies,
@@ -21,7 +23,7 @@ from compute.features.api import (
     transform_labelled,
 )
 from compute.features.document import FeaturesDocument, is_by_order
-from compute.planning.comparison import compare_sites
+from compute.planning.comparison import SiteDifference, compare_sites
 from compute.planning.masking import round_rows
 from compute.planning.persons import ROW_GUARANTEE, doubt_tested_persons, note_persons
 from compute.planning.reading import DividedRows
@@ -29,11 +31,14 @@ from compute.planning.request import TaskRequest
 from compute.planning.split import locating
 from compute.planning.tables import OnWarning, warn_of_text, warn_of_unknown
 from compute.planning.wishes import TaskWishes, wrong_wish
-from compute.studies.quality.accepting import refuse_row_epsilon
+from compute.studies.quality.accepting import is_accepted, refuse_columns, refuse_row_epsilon
 from compute.studies.training.doubts import doubt_copies, doubt_inputs, doubt_table
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
+
+DIFFERENCES_MAX: Final = 20
+"""The largest number of warnings about columns that differ between the tables."""
 
 
 def check_copies(request: TaskRequest, tables: Sequence[LoadedTable], warn: OnWarning) -> None:
@@ -47,12 +52,19 @@ def check_copies(request: TaskRequest, tables: Sequence[LoadedTable], warn: OnWa
         return
     hashes = hash_contents(tables, request.label, wishes)
     public, private = hashes[-1], np.concatenate(hashes[:-1])
-    if request.is_sample:  # Nothing is refused, since it need not be the table of a contributor.
-        if not _stands_in(request, tables) and has_copies(private, public):
-            warn(
-                f"{count_common(public, private):,} of {len(public):,} test rows are also in the "
-                "sample; if a contributor has them, they become public without any protection"
+    if request.is_sample:
+        if _stands_in(request, tables) or not has_copies(private, public):
+            return
+        overlap = f"{count_common(public, private):,} of {len(public):,} test rows are also in "
+        overlap += "the sample"
+        if wishes.masked or wishes.privacy.clip:
+            raise wrong_wish(
+                "test",
+                f"becomes public without any protection, but {overlap} of a contributor's rows. "
+                "Remove them from --test. If the sample is public too, give --rows in place of "
+                "--like; in Python, give `rows`, and the test table as the sample",
             )
+        warn(f"{overlap}; if a contributor has them, they become public")
         return
     for first, second in combinations(range(len(tables)), 2):
         one, other = tables[first], tables[second]
@@ -89,18 +101,23 @@ def note_doubts(
     test: LoadedTable,
     warn: OnWarning,
 ) -> None:
-    """tables: as for `check_copies`. test: the rows that become public."""
+    """tables: as for `check_copies`. test: the rows that become public.
+
+    Raises Invalid: `cell_unfit`, `persons_repeated`, `sites_differ`.
+    """
     wishes, sites = request.wishes, tables[: len(request.tables)]
     if request.is_sample:
         warn_of_unknown(features, test, warn)
     if _stands_in(request, tables):
         if wishes.person and wishes.has_guarantee:
-            if not wishes.accept:
+            if not wishes.accepts_repeats:
                 raise refuse_row_epsilon("--person says that persons have several rows")
             warn(ROW_GUARANTEE)
         return
-    for text in compare_sites(features, tables):
-        warn(text)
+    for loaded in () if request.is_sample or is_by_order(features) else tables:
+        with locating(loaded) as cells:
+            check_types(features, cells, with_label=True)
+    _check_differences(request, compare_sites(features, tables), warn)
     for loaded in tables[:-1] if request.is_sample else tables:  # `warn_of_unknown` had the last
         warn_of_text(features, loaded, warn)
     for text in note_persons(features, wishes, sites, None if request.test is None else tables[-1]):
@@ -148,6 +165,20 @@ def count_rows(
         else:
             counts.append(_count_labelled(features, part, warn))
     return [part.table.num_rows for part in parts] if wishes.is_private else counts
+
+
+def _check_differences(
+    request: TaskRequest, differences: Sequence[SiteDifference], warn: OnWarning
+) -> None:
+    """Refuse columns that differ, unless they are accepted. No task trains on a sample."""
+    accepted = request.wishes.accepted
+    refused = [found for found in differences if not is_accepted(found.column, accepted)]
+    if refused and not request.is_sample:
+        raise refuse_columns({found.column for found in refused}, [found.text for found in refused])
+    for difference in differences[:DIFFERENCES_MAX]:
+        warn(difference.text)
+    if len(differences) > DIFFERENCES_MAX:
+        warn(f"further differences between the tables: {len(differences) - DIFFERENCES_MAX:,}")
 
 
 def _count_labelled(features: FeaturesDocument, part: LoadedTable, warn: OnWarning) -> int:

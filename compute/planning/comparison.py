@@ -1,7 +1,7 @@
 """Compares the tables of several sites, to find other units, other codes and a reversed label.
 
-Sites also differ by nature, so only gross differences are reported, and none is refused. The
-sentences have values of private rows. They are for the owner of the tables, and change no task.
+Sites also differ by nature, so only gross differences are reported. The sentences have values of
+private rows. They are for the owner of the tables, and change no task.
 """
 
 from collections import Counter
@@ -35,7 +35,6 @@ ROWS_MAX: Final = 5000
 CODES_MAX: Final = 5
 """A column with no more different values holds codes, even if they are numbers."""
 VALUES_MAX: Final = 128
-NOTES_MAX: Final = 20
 Z_MIN: Final = 3.0
 """So many standard errors from 0, a correlation has a sign."""
 
@@ -73,8 +72,18 @@ class LabelTrends:
     """In standard errors, by column and category."""
 
 
-def compare_sites(features: FeaturesDocument, tables: Sequence[LoadedTable]) -> list[str]:
-    """Sentences about the label, and the numbers and categories that the model reads."""
+@dataclass(frozen=True, slots=True)
+class SiteDifference:
+    """A column in which one table differs from another, and the sentence that says how."""
+
+    column: str
+    text: str
+
+
+def compare_sites(
+    features: FeaturesDocument, tables: Sequence[LoadedTable]
+) -> list[SiteDifference]:
+    """Compare the label, and the numbers and categories that the model reads."""
     if len(tables) < 2 or not inputs_of(features).is_by_row:
         return []
     label, missing = features.label.name, {"", *map(value_key, features.missing)}
@@ -82,9 +91,12 @@ def compare_sites(features: FeaturesDocument, tables: Sequence[LoadedTable]) -> 
     has_classes = isinstance(features.label, ClassLabel)
     names = [label, *names] if names or has_classes else []
     sites = {str(t.path): _read_site(t.table, features, names, missing) for t in tables}
-    notes = [
-        f"{odd}: {quoted(label)} looks reversed beside {usual}, by the shares of its classes or by "
-        "how they go with the other columns; are they swapped?"
+    differences = [
+        SiteDifference(
+            label,
+            f"{odd}: {quoted(label)} looks reversed beside {usual}, by the shares of its classes "
+            "or by how they go with the other columns; are they swapped?",
+        )
         for odd, usual in _find_odd(_trends_by_site(sites, label), _is_reversed)
     ]
     for name in names:
@@ -93,13 +105,12 @@ def compare_sites(features: FeaturesDocument, tables: Sequence[LoadedTable]) -> 
         for odd, usual in _find_odd(columns, _has_other_classes if is_class else _is_unlike):
             is_measured = columns[odd].deciles is not None and not columns[odd].has_codes
             doubt = "is it in another unit" if is_measured else "does it use other codes"
-            notes.append(
+            text = (
                 f"{odd}: {quoted(name)} has {columns[odd]}, but in {usual} it has "
                 f"{columns[usual]}; {'are these the same classes' if is_class else doubt}?"
             )
-    if len(notes) > NOTES_MAX:
-        notes[NOTES_MAX:] = [f"further differences between the tables: {len(notes) - NOTES_MAX:,}"]
-    return notes
+            differences.append(SiteDifference(name, text))
+    return differences
 
 
 def _find_odd[T](

@@ -49,7 +49,7 @@ def note_persons(
     sites = [site for site in sites if TableColumns(site.table).spelling(person)]
     if sites and wishes.has_guarantee:
         most = np.bincount(np.concatenate(persons_of(sites, person))).max(initial=0)
-        if most > 1 and not wishes.accept:
+        if most > 1 and not wishes.accepts_repeats:
             raise refuse_row_epsilon(f"one {quoted(person)} has up to {most:,} rows")
         if most > 1:
             yield (
@@ -67,7 +67,7 @@ def note_persons(
                     f"{test.path} shares {count:,} of its values of {quoted(person)} with "
                     f"{site.path}; if these are the same persons, {harm}the scores are too good"
                 )
-                if not wishes.accept:
+                if not wishes.accepts_repeats:
                     way = f"Remove them from --test, or if they are others, give {ACCEPT_REPEATS}"
                     raise Invalid("persons_repeated", f"{said}. {way}")
                 yield said

@@ -138,9 +138,10 @@ class TaskWishes:
         float | None, WishFlag("X", "Predict --positive from this probability on.")
     ] = None
     accept: Annotated[
-        str | None,
-        WishFlag("FINDING", "repeated-ids: go on although an id repeats.", words=("repeated-ids",)),
+        Sequence[str] | None,
+        WishFlag("A,B,…", "Go on although these columns differ at a site. Or: repeated-ids."),
     ] = None
+    """A list of names, or one name as text."""
     is_legacy: bool = False
     """Whether to plan as AIOS 0.13.1 did, in order to repeat one of its training jobs."""
     reads_types: bool = True
@@ -171,6 +172,16 @@ class TaskWishes:
         """With shared noise, an encoder gets only a head: more would learn mostly noise."""
         is_head = self.lora_layers is None and self.shares_noise and not is_chat
         return 0 if is_head else self.lora_layers
+
+    @property
+    def accepted(self) -> Sequence[str]:
+        """The names of `accept`."""
+        return [self.accept] if isinstance(self.accept, str) else self.accept or ()
+
+    @property
+    def accepts_repeats(self) -> bool:
+        """Whether the user says that rows are independent although an identifier repeats."""
+        return "repeated-ids" in self.accepted
 
     @property
     def has_guarantee(self) -> bool:
@@ -215,6 +226,9 @@ class TaskWishes:
             and all(_is_within(width, 1, 1 << 20, True) for width in self.hidden)
         ):
             raise wrong_wish("hidden", f"takes 1 to {HIDDEN_LAYERS_MAX} widths, such as 128,64")
+        names = self.accepted
+        if not (isinstance(names, Sequence) and all(n and isinstance(n, str) for n in names)):
+            raise wrong_wish("accept", "takes names of columns, or repeated-ids")
         if not all(kind in FEATURE_KINDS for kind in self.kinds.values()):
             raise wrong_wish("kind", f"takes COLUMN=KIND, with {', '.join(FEATURE_KINDS)}")
 

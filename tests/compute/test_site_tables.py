@@ -14,6 +14,7 @@ from compute.planning.reading import read_tables
 from compute.planning.tables import load_rows
 from compute.planning.wishes import TaskWishes
 from compute.sdk.learning import draft_task
+from p2p_aios.cli.learn.options import parse_wishes
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from testnet.trials.network import (
@@ -72,10 +73,19 @@ def test_sites_may_overlap_only_without_an_epsilon():
         told(read_rows, *sites, test=clinic(1), epsilon=1)
 
 
-def test_a_sample_with_public_rows_gets_a_warning():
-    warnings, wishes = [], TaskWishes(epsilon=1)
+@pytest.mark.parametrize(
+    "wishes", [{"epsilon": 1}, {"masked": True, "protection": "none"}, {"protection": "default"}]
+)
+def test_a_task_that_protects_rows_does_not_publish_those_of_its_sample(wishes):
+    sites = [bytes([number]) * 20 for number in (1, 2, 3)]
+    with pytest.raises(Invalid, match=r"wish_malformed.*40 of 40 test rows .*--rows"):
+        draft_task(clinic(0), "ill", TaskWishes(**wishes), test=clinic(0)[:40], contributors=sites)
+
+
+def test_without_protection_a_sample_with_public_rows_gets_a_warning():
+    warnings, wishes = [], TaskWishes(protection="none")
     draft_task(clinic(0), "ill", wishes, test=clinic(0)[:40], on_warning=warnings.append)
-    assert "40 of 40 test rows are also in the sample" in warnings[-1]
+    assert any("40 of 40 test rows are also in the sample" in text for text in warnings)
 
 
 def test_copies_are_found_even_if_every_row_has_equals():
@@ -96,7 +106,8 @@ def test_natural_sites_raise_no_false_alarm(shared, name):
     tables = [load_rows(file, DEFAULT_OPTIONS) for file in natural(shared, name)]
     hashes = hash_rows([loaded.table for loaded in tables])
     assert not any(has_copies(*pair) for pair in combinations(hashes, 2))
-    notes = compare_sites(fit_features(tables[0].table, LABELS[name]).document, tables)
+    features = fit_features(tables[0].table, LABELS[name]).document
+    notes = [difference.text for difference in compare_sites(features, tables)]
     # That hospital has written 0 for "not measured".
     assert ["switzerland.csv: 'chol' has '0'" in n for n in notes] == [True] * (name == "heart")
 
@@ -112,8 +123,27 @@ def test_natural_sites_raise_no_false_alarm(shared, name):
         ("ill", {0: 1, 1: 0}, "swapped"),
     ],
 )
-def test_the_one_site_that_differs_is_named_with_its_column(column, change, doubt):
+def test_the_one_site_that_differs_is_refused_until_its_column_is_accepted(column, change, doubt):
     odd = clinic(0).assign(**{column: lambda rows: rows[column].map(change)})
-    (text,) = (n for n in told(prepare_training, odd, clinic(1), clinic(2)) if n.endswith("?"))
+    sites = odd, clinic(1), clinic(2)
+    for accept in (None, "repeated-ids"):
+        with pytest.raises(Invalid, match=f"sites_differ.*{doubt}.*give --accept {column}\\.$"):
+            told(prepare_training, *sites, accept=accept)
+    (text,) = (n for n in told(prepare_training, *sites, accept=[column]) if n.endswith("?"))
     assert text.startswith(f"table 1: '{column}' ")
     assert doubt in text
+
+
+def test_the_command_accepts_columns_but_no_repeated_identifier_with_them():
+    wishes = parse_wishes(accept=["Age, weight", "gene_*"])
+    assert (wishes.accepted, wishes.accepts_repeats) == (("Age", "weight", "gene_*"), False)
+    assert parse_wishes(accept=["age,repeated-ids"]).accepts_repeats
+    for wrong in (5, [""], [None]):
+        with pytest.raises(Invalid, match="--accept takes names of columns"):
+            TaskWishes(accept=wrong)
+
+
+def test_a_sample_in_another_unit_gets_a_warning():
+    warnings, pounds = [], clinic(0).assign(weight=lambda rows: rows.weight * 2.2)
+    draft_task(pounds, "ill", TaskWishes(epsilon=1), test=clinic(1), on_warning=warnings.append)
+    assert any("another unit" in text for text in warnings)

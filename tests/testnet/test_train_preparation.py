@@ -133,7 +133,8 @@ def test_a_private_task_has_nothing_of_the_contributors_rows(saved, wishes):
 def test_a_private_task_names_the_columns_and_labels_that_the_public_table_lacks(saved):
     news, site = [], ROWS.set_column(2, "plan", pa.array(["0", "1"] * 30))
     public = saved("public.csv", ROWS.drop(["town"]))
-    request = TrainingRequest((saved("a.csv", site),), "plan", TaskWishes(epsilon=1), test=public)
+    wishes = TaskWishes(epsilon=1, accept="plan")
+    request = TrainingRequest((saved("a.csv", site),), "plan", wishes, test=public)
     prepare_training(request, news.append)
     told = "\n".join(each.text for each in news)
     assert f"a.csv: left out, because not in {public}: 'town'" in told

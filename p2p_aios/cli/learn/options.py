@@ -13,11 +13,12 @@ from typing import Annotated, Any, Final, get_type_hints
 import typer
 
 from compute.planning.api import FLAGS, TaskWishes, wrong_wish
+from p2p_aios.cli.shell.arguments import split_names
 from p2p_aios.cli.shell.table_options import TableReading
 
 _WIDTHS: Final = re.compile(r"[0-9]{1,8}(, ?[0-9]{1,8})*")
-_REPEATED: Final = {"kinds": "kind", "groups": "group"}
-"""Each use of such an option gives one entry."""
+_REPEATED: Final = {"kinds": "kind", "groups": "group", "accept": "accept"}
+"""The options that can be repeated, by the names of their fields."""
 _USUAL: Final = "The task (chosen for you, unless you say it)"
 _HEADINGS: Final = {
     "The model": "model hidden module function base max_tokens lora_layers lora_rank",
@@ -84,6 +85,7 @@ def parse_wishes(**values: Any) -> TaskWishes:
     pairs = [text.rpartition("=") for text in values.get("kinds") or ()]
     values["kinds"] = {name: kind.strip().lower() if name else "" for name, _, kind in pairs}
     values["groups"] = tuple(values.get("groups") or ())
+    values["accept"] = tuple(split_names(values.get("accept") or ())) or None
     return TaskWishes(**values)
 
 

@@ -1,10 +1,11 @@
 """Parsers of command-line values, and the options that several commands share."""
 
+import csv
 import os
 import re
 import stat
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -43,6 +44,11 @@ def checked[**Given, T](parse: Callable[Given, T]) -> Callable[Given, T]:
             raise typer.BadParameter(fault.message) from fault
 
     return convert
+
+
+def split_names(texts: Sequence[str]) -> list[str]:
+    """Split the uses of an option at their commas. A name with a comma has quotes."""
+    return [name.strip() for row in csv.reader("\n".join(texts).splitlines()) for name in row]
 
 
 def parse_id(text: str) -> Hash:

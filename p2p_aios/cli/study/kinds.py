@@ -10,11 +10,12 @@ from typer.core import TyperGroup
 from compute.planning.api import FLAGS
 from compute.studies.api import KINDS, DeclaredOption, Flag, Kind, refuse_unsupported, spell_flag
 from p2p_aios.cli.learn.options import parse_widths
+from p2p_aios.cli.shell.arguments import split_names
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import make_command
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.flower import AppSites, AppStudyOptions, run_app
-from p2p_aios.cli.study.running import StudyOptions, split_names
+from p2p_aios.cli.study.running import StudyOptions
 from p2p_aios.cli.worker.studies import DisclosureOptions
 
 _WRITTEN: Final = {Sequence[str]: list[str], Sequence[int]: str}

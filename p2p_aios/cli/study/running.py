@@ -1,6 +1,5 @@
 """What all kinds of study share: their options, and the way from an order to a folder."""
 
-import csv
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, split_names, unlock
 from p2p_aios.cli.shell.bases import fetch_study_base
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.progress import print_progress
@@ -182,11 +181,6 @@ class StudyOptions:
             warn(_how_to_go_on(id, out))
             return None
         return collect(id, key, out)
-
-
-def split_names(texts: Sequence[str]) -> list[str]:
-    """Split the uses of an option at their commas. A name with a comma has quotes."""
-    return [name.strip() for row in csv.reader("\n".join(texts).splitlines()) for name in row]
 
 
 def collect(

@@ -5,6 +5,7 @@ import subprocess
 from dataclasses import replace
 from decimal import Decimal
 from functools import partial
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
@@ -17,6 +18,7 @@ from compute.contributor.data.row_names import name_rows
 from compute.export.model import load_model
 from compute.features.api import decode_features, transform
 from compute.features.document import ColumnType, TypedColumn
+from compute.planning.parts import write_rows
 from compute.planning.request import TaskRequest
 from compute.planning.steps import fit_sample, plan_request
 from compute.planning.training_job import plan_training
@@ -28,6 +30,7 @@ from p2p_aios import jobs
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import PYTHON
+from p2p_aios.tables.options import DEFAULT_OPTIONS
 from tests.compute.contributor.test_own_rows import hold
 from tests.live.aios_here import AiosHere
 
@@ -251,6 +254,55 @@ def test_a_task_joins_durations_of_several_units_and_plain_seconds(folder):
     features = decode_features(blob)
     assert features.types == (TypedColumn("wait", ColumnType.DURATION),)
     assert float(features.features[0].center) == pytest.approx(3600 * HOURS.mean(), rel=0.1)
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+@pytest.mark.parametrize(
+    ("learned", "held", "why"),
+    [
+        (WAITS.assign(wait=HOURS), WAITS, "has durations"),
+        (WAITS.assign(y=HOURS), WAITS.assign(y=WAITS.wait), "'y' has durations"),
+        (ZONED, LOCAL, "some of these have none"),
+        (LOCAL, ZONED, "name no zone"),
+    ],
+)
+async def test_a_contributor_refuses_times_that_it_would_misread(
+    folder, learned, held, why, is_strict
+):
+    features = fit_sample(pa.table(learned), "y", TaskWishes()).document
+    how = {"is_protected": True, "is_strict": is_strict}
+    learned.to_parquet("fit.parquet", index=False)
+    assert len((await hold(folder / "fit.parquet")).for_document(features, **how).y) == len(HOURS)
+    held.to_parquet("odd.parquet", index=False)
+    with pytest.raises(Invalid, match=f"cell_unfit.*{why}"):
+        (await hold(folder / "odd.parquet")).for_document(features, **how)
+    with pytest.raises(Invalid, match=f"cell_unfit.*odd.parquet.*{why}"):
+        write_rows(folder / "odd.npz", folder / "odd.parquet", features, DEFAULT_OPTIONS, print)
+
+
+@pytest.mark.parametrize("is_protected", [False, True])
+@pytest.mark.parametrize(("learned", "held"), [(ZONED, LOCAL), (LOCAL, ZONED)])
+async def test_a_contributor_refuses_the_wrong_zones_of_a_csv(folder, learned, held, is_protected):
+    features = fit_sample(pa.table(learned), "y", TaskWishes()).document
+    held.to_csv("site.csv", index=False)
+    with pytest.raises(Invalid, match=r"cell_unfit.*zone"):
+        (await hold(folder / "site.csv")).for_document(features, is_protected=is_protected)
+
+
+async def test_one_zone_in_a_text_ends_no_strict_training(folder, caplog):
+    features = fit_sample(pa.table(LOCAL), "y", TaskWishes()).document
+    Path("site.csv").write_text(LOCAL.to_csv(index=False) + "2024-01-01T08:00+09:00,ok\n")
+    rows = await hold(folder / "site.csv")
+    assert len(rows.for_document(features, is_protected=True, is_strict=True).y) == len(HOURS) + 1
+    assert "name no zone" in caplog.text
+
+
+def test_own_files_with_and_without_a_zone_are_refused_before_the_training(folder):
+    ZONED[:100].to_parquet("a.parquet")
+    LOCAL[100:].to_parquet("b.parquet")
+    request = TaskRequest([folder / "a.parquet", folder / "b.parquet"], "y", TaskWishes())
+    with pytest.raises(Invalid, match=r"cell_unfit.*b\.parquet.*some of these have none"):
+        plan_request(request, print)
 
 
 async def test_a_privacy_account_is_found_by_the_stored_integers(folder):

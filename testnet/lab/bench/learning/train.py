@@ -101,7 +101,9 @@ def _measure_table(table: BenchTable) -> Measured:
 
 def _measure_sites(tables: SiteTables) -> Measured:
     """With the protection and the rule of `aios learn new`, as between organisations."""
-    wishes = TaskWishes(protection="default", aggregation=DEFAULT_AGGREGATION.rule.name.lower())
+    rule = DEFAULT_AGGREGATION.rule.name.lower()
+    # The sites are measured as they were published, also where their codes differ.
+    wishes = TaskWishes(protection="default", aggregation=rule, accept="*")
     request, runs = TrainingRequest(tables.sites, tables.label, wishes, test=tables.public), []
     for _ in range(RUNS):
         news: list[ProgressEvent] = []
