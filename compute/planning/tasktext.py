@@ -43,16 +43,18 @@ budget = "1000"               # payment for all accepted updates; locked until t
 base_file = "base.bin"        # base model, from `aios learn base`; or a CID: base = "bafk..."
 test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or: test_shard = "bafk..."
 
+# Updates can reveal the rows behind them, so the task needs this line, or [masking].
+# protection = "epsilon=8"    # of single rows; or "default", "clip=4,noise=0.5", "none".
+#                             # Without an ε or masks, only contributors who agree take part.
+
 # For tables with named columns, write these two lines instead of base_file and test_shard_file:
 # features = "features.json"  # from `aios learn features`; it is published with the task
 # test_file = "test.csv"      # test rows as a table; they become public
 # start_share = 0.5           # a linear model starts from a fit on this share of them
 # `aios learn new` writes such a task for you.
 
-# More that a task can say. A chain needs version 2 of learning for it, and for features.
+# More that a task can say.
 # name = "digits"             # of the task and its model
-# protection = "epsilon=8"    # of single rows; or "default", "clip=4,noise=0.5", "none".
-#                             # Without an ε or masks, only contributors who agree take part.
 # contributors = ["aios1..."] # only these take part; or [{{ address = "aios1...", rows = 500 }}]
 # patience = 3                # stop after so many rounds without a better model
 # mitigation = "reweighing"   # or "penalty", if the features name groups: see --group

@@ -59,7 +59,7 @@ from p2p_aios.sdk.inputs import count_test_rows
 from p2p_aios.system.files import open_result
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.committee import is_quorum
-from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
+from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId, check_protection_chosen
 from p2p_aios.types.learning_events import TaskFinished
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective, model_documents, pretrained_of
 from p2p_aios.types.model_records import ModelRecord
@@ -283,7 +283,7 @@ async def submit_task(
 ) -> TaskId:
     """Publish the base model, the test rows and the features, and wait until the task is final.
 
-    Raises as `check_draft`, `check_accepted` and `Client.send_and_wait`.
+    Raises as `prepare_task` and `Client.send_and_wait`.
     """
     draft = await prepare_task(client, key.address, draft)
     await client.blobs.put_missing(draft.uploads)
@@ -291,7 +291,11 @@ async def submit_task(
 
 
 async def prepare_task(client: Client, submitter: Address, draft: TaskDraft) -> TaskDraft:
-    """Do all that comes before a task is sent. Raises as `check_draft` and `check_accepted`."""
+    """Do all that comes before a task is sent.
+
+    Raises as `check_protection_chosen`, `check_draft` and `check_accepted`.
+    """
+    check_protection_chosen(draft.task)
     draft = await check_draft(client, submitter, draft)
     check_accepted(draft.task, await share_accepting(client, draft.task))
     return draft

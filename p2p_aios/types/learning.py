@@ -13,6 +13,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import FIRST_SCHEMA, Since, members_since, version_of
 from p2p_aios.crypto.hashing import signing_digest
+from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
@@ -336,6 +337,20 @@ def task_documents(task: SubmitTask) -> tuple[Cid, ...]:
 def as_recorded(task: SubmitTask) -> SubmitTask:
     """The task as its record has it. A contributor of schema 2 stops at a newer record."""
     return replace(task, purpose="", table="")
+
+
+def check_protection_chosen(task: SubmitTask) -> None:
+    """Refuse a new task whose submitter has chosen no protection. It is no rule of the chain.
+
+    Raises Invalid(`protection_malformed`).
+    """
+    if task.protection is None and task.masking is None:
+        raise Invalid(
+            "protection_malformed",
+            "the task states no protection, and updates can reveal the rows behind them. At the "
+            'top of its file, write protection = "epsilon=8" for a guarantee, or else "default" or '
+            '"none", which contributors accept only if their owners have agreed',
+        )
 
 
 def is_plain_training(task: SubmitTask) -> bool:

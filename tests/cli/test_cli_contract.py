@@ -120,7 +120,7 @@ def test_a_task_file_names_policies(aios):
     Path("base.bin").write_bytes(BASE)
     Path("test.bin").write_bytes(SHARD)
     task = example_task().replace("[64, 64, 10]", "[6, 8, 3]")
-    task = re.sub(r"(?m)^budget = .*", "budget = 5", task)
+    task = re.sub(r"(?m)^budget = .*", 'budget = 5\nprotection = "default"', task)
     for keys, told in (
         (f'policies = ["{gate}"]', "the task names no datasets"),
         (f'policies = ["{gate}"]\npolicy_gas = 1000', "out_of_gas"),

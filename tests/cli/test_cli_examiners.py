@@ -15,7 +15,8 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.units import AIOS, Hash
 from tests.cli.conftest import Node, Run
-from tests.rpc.world import ALICE, register_worker
+from tests.compute.export.training import register_worker
+from tests.rpc.world import ALICE
 
 CAROL = KeyPair.from_secret(b"\x33" * 32)
 EXAMINERS = ("alice", "bob", "carol")
@@ -48,7 +49,8 @@ def test_rows_are_offered_used_and_withdrawn(run: Run, node: Node, rows: Path) -
     left_out = ("test_shard", "examiners", "rounds", "budget")
     lines = [line for line in example_task().splitlines() if not line.startswith(left_out)]
     text = "\n".join(lines).replace("[64, 64, 10]", "[4, 3, 2]")
-    task = f'examiners = {ids}\ntest_rows = 96\nrounds = 2\nbudget = "20"\n{text}'
+    task = f'examiners = {ids}\ntest_rows = 96\nrounds = 2\nbudget = "20"\n'
+    task += f'protection = "none"\n{text}'
     (rows.parent / "task.toml").write_text(task)
     sent = run("learn", "submit", "task.toml", "-k", "alice")
     assert sent.code == 0, sent.err

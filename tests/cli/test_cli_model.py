@@ -18,6 +18,7 @@ from tests.ledger.world import list_tasks
 TASK_FILE = """\
 rounds = 2
 budget = "10"
+protection = "none"
 features = "features.json"
 test_file = "test.csv"
 model = { kind = "linear", layers = [7, 3] }

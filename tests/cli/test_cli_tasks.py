@@ -252,6 +252,7 @@ def test_a_regression_is_cancelled_and_continued(run, node):
 
     Path("task.toml").write_text(
         'start_from = "age"\ntest_file = "test.csv"\nrounds = 1\nbudget = "1"\n'
+        'protection = "none"\n'
         "plan = { epochs = 1, batch = 8, learning_rate = 0.01 }"
     )
     first, second = (run("learn", "show", id, "--json").json for id in (id, submit(run)[0]))

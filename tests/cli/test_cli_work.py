@@ -38,6 +38,7 @@ from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.units import AIOS, Amount, Cid, Hash, Height
 from tests.cli.conftest import Node, Run
+from tests.compute.export.training import register_worker as register_trainer
 from tests.ledger.world import list_tasks
 from tests.rpc.world import ALICE, WORKER, make_blocks, register_worker, settle_round
 
@@ -229,7 +230,7 @@ def write_task(folder: Path, **changes: Any) -> Path:
         lines = (f"{name} = {value}" if line.startswith(f"{name} =") else line for line in
                  text.splitlines())  # fmt: skip
         text = "\n".join(line for line in lines if not line.endswith("= None")) + "\n"
-    (folder / "task.toml").write_text(text)
+    (folder / "task.toml").write_text(f'protection = "none"\n{text}')
     return folder / "task.toml"
 
 
@@ -259,7 +260,7 @@ def test_the_json_of_a_task_has_its_warnings(run: Run, node: Node, blobs: Path, 
     write_task(blobs)
     file = blobs / "task.toml"
     file.write_text(f'warnings = ["A column leaks."]\n{file.read_text()}')
-    node.call(register_worker, node.backend)
+    node.call(register_trainer, node.backend)
     sent = run("learn", "submit", "task.toml", "--key", "alice", "--json", *options)
     assert sent.json["warnings"][0] == "A column leaks."
     assert all(text in sent.err for text in sent.json["warnings"])
@@ -268,7 +269,7 @@ def test_the_json_of_a_task_has_its_warnings(run: Run, node: Node, blobs: Path, 
 @pytest.mark.usefixtures("keys")
 def test_learning(run: Run, node: Node, blobs: Path) -> None:
     write_task(blobs)
-    node.call(register_worker, node.backend)
+    node.call(register_trainer, node.backend)
     sent = run("learn", "submit", "task.toml", "--key", "alice", "--json").json
     base = cid_of((blobs / "base.bin").read_bytes())
     assert node.backend.blobs.has(base)
@@ -302,7 +303,7 @@ def test_learning(run: Run, node: Node, blobs: Path) -> None:
 @pytest.mark.usefixtures("keys")
 def test_following_a_submission_to_its_end(run: Run, node: Node, blobs: Path) -> None:
     write_task(blobs)
-    node.call(register_worker, node.backend)
+    node.call(register_trainer, node.backend)
 
     async def settle() -> None:
         while not (tasks := open_tasks(node)):
@@ -321,7 +322,7 @@ def test_following_a_submission_to_its_end(run: Run, node: Node, blobs: Path) ->
 @pytest.mark.usefixtures("keys")
 def test_an_untrained_base_is_no_result(run: Run, node: Node, blobs: Path) -> None:
     write_task(blobs, rounds=1, commit_blocks=8)
-    node.call(register_worker, node.backend)
+    node.call(register_trainer, node.backend)
     sent = run("learn", "submit", "task.toml", "--key", "alice", "--json").json
     node.call(make_blocks, node.backend, 12)  # the only contributor commits to nothing
     followed = run("learn", "follow", sent["id"])

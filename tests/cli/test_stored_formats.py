@@ -23,12 +23,17 @@ CIDS = f'base = "{format_cid(cid_of(BASE))}"\ntest_shard = "{format_cid(cid_of(S
 
 @pytest.mark.usefixtures("keys", "node")
 @pytest.mark.parametrize("blobs", [FILES, CIDS], ids=["files", "CIDs"])
-def test_a_task_file_with_a_rule_is_submitted_and_shown(blobs, run, tmp_path, monkeypatch):
+def test_a_task_file_with_a_rule_is_submitted_once_it_has_a_protection(
+    blobs, run, tmp_path, monkeypatch
+):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "base.bin").write_bytes(BASE)
     (tmp_path / "test.bin").write_bytes(SHARD)
     (tmp_path / "task.toml").write_text(TASK.format(blobs=blobs))
     assert run("blob", "put", "base.bin", "test.bin").code == 0
+    refused = run("learn", "submit", "task.toml", "--key", "alice", "--json").json["error"]
+    assert (refused["code"], run("learn", "list", "--json").json) == ("protection_malformed", [])
+    (tmp_path / "task.toml").write_text(f'protection = "default"\n{TASK.format(blobs=blobs)}')
     id = run("learn", "submit", "task.toml", "--key", "alice", "--json").json["id"]
     task = run("learn", "show", id, "--json").json["specification"]
     assert (task["aggregation"]["rule"], task["aggregation"]["preparations"]) == ("mean", [])

@@ -29,6 +29,7 @@ from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.contracts import contract_address
 from p2p_aios.types.governance import CastVote, ExecuteProposal, SubmitProposal, Support
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.protection import NO_PROTECTION
 from p2p_aios.types.sites import DescribeSite, OfferedTable
 from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
@@ -204,10 +205,10 @@ def blob_questions(cid: str) -> dict[str, dict[str, object]]:
 async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
     async with serving() as served, keeping_histories(served.backend, tmp_path):
         backend = served.backend
-        await register_worker(backend)
+        await register_worker(backend, protection=NO_PROTECTION)
         chain_id, params = backend.chain_id, GENESIS.params
         job = SubmitJob(JobKind.EVALUATE, (cid_of(b"x"),), b"", Amount(1), 10)
-        actions: tuple[Action, ...] = (GIFT, job, TASK)
+        actions: tuple[Action, ...] = (GIFT, job, replace(TASK, protection=NO_PROTECTION))
         gift, job_raw, task_raw = (
             sign_action(ALICE, chain_id, params, action, nonce=nonce, expires=Height(50))
             for nonce, action in enumerate(actions)

@@ -24,6 +24,7 @@ from p2p_aios.types.event import Event
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.learning import Reason, RoundResult, Score, SubmitTask
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
+from p2p_aios.types.protection import Protection
 from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.standards import FairnessFinding, OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.views import GatewayState, NodeStatus, SeatState
@@ -114,13 +115,14 @@ async def _has_histories(solo: Solo) -> bool:
         return False
 
 
-async def register_worker(solo: Solo, key: KeyPair = WORKER, capacity: int = 2) -> None:
-    """It trains for ALICE."""
+async def register_worker(
+    solo: Solo, key: KeyPair = WORKER, capacity: int = 2, protection: Protection | None = None
+) -> None:
+    """It trains for ALICE. Without a protection, it gets seats only in tasks that state none."""
     kinds = (JobKind.TRAIN, JobKind.EVALUATE, JobKind.AGGREGATE)
     bond = GENESIS.params.worker_bond_min
-    await solo.act(
-        (key, RegisterWorker(VALIDATOR.address, capacity, kinds, bond, (ALICE.address,)))
-    )
+    offer = RegisterWorker(VALIDATOR.address, capacity, kinds, bond, (ALICE.address,))
+    await solo.act((key, replace(offer, protection=protection)))
 
 
 async def settle_round(solo: Solo, task: Hash, number: int) -> None:

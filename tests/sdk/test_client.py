@@ -24,6 +24,7 @@ from p2p_aios.sdk.transport import Transport, fault_of
 from p2p_aios.solo.chain import Solo
 from p2p_aios.types.compute import JobKind, RetireWorker, SubmitJob
 from p2p_aios.types.money import Transfer, Transferred
+from p2p_aios.types.protection import NO_PROTECTION
 from p2p_aios.types.retention import BlobRole
 from p2p_aios.types.views import TransactionState
 from p2p_aios.units import AIOS, Amount, Cid, Height
@@ -62,11 +63,14 @@ async def test_every_rpc_method_is_used_by_the_client(monkeypatch: pytest.Monkey
     monkeypatch.setattr(Transport, "call", spy_call)
     async with serving() as served, Client(served.url) as client:
         backend = served.backend
-        await register_worker(backend)
+        await register_worker(backend, protection=NO_PROTECTION)
         assert (await client.status()).network == "memory"
         assert await client.peers() == ()
         assert (await client.chain()) == (backend.chain_id, GENESIS)
-        task_id = await client.submit_task(await signed(backend, TASK, 0))
+        with pytest.raises(Invalid, match=r"protection_malformed.*states no protection"):
+            await client.submit_task(await signed(backend, TASK, 0))
+        chosen = replace(TASK, protection=NO_PROTECTION)
+        task_id = await client.submit_task(await signed(backend, chosen, 0))
         job = SubmitJob(JobKind.TRAIN, (), b"", Amount(1), 5)
         job_id = await client.submit_job(await signed(backend, job, 1))
         raw = await signed(backend, GIFT, 2)
@@ -87,7 +91,7 @@ async def test_every_rpc_method_is_used_by_the_client(monkeypatch: pytest.Monkey
         assert (await client.workers())[0].address == WORKER.address
         assert (await client.job(job_id)).specification == job
         assert [view.id for view in await client.jobs()] == [job_id]
-        assert (await client.task(task_id)).specification == TASK
+        assert (await client.task(task_id)).specification == chosen
         assert [view.id for view in await client.tasks()] == [task_id]
         assert (await client.round(task_id, 0)).phase is RoundPhase.SETTLED
         assert len(await client.rounds(task_id)) == 1

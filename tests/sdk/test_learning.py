@@ -157,6 +157,11 @@ async def test_names_parents_and_obstacles(caplog):
         assert preview.willing == ()
         assert preview.obstacles == {WORKER.address: "not_named", BOB.address: "unknown_worker"}
 
+        blobs = set(served.backend.blobs)
+        with pytest.raises(Invalid, match=r"protection_malformed.*states no protection"):
+            await learning.submit_task(client, ALICE, draft)
+        assert set(served.backend.blobs) == blobs, "no test row has left"
+
 
 def test_following_a_task_loads_no_numpy():
     program = "import sys, compute.sdk.learning; print({'numpy', 'typer'} & set(sys.modules))"

@@ -73,8 +73,8 @@ def submit_task(
     `aios learn new` writes the file for a table, and `aios learn example` explains all fields.
 
     \b
-    aios learn example > digits.toml
-    aios learn submit digits.toml --key alice --follow
+    aios learn new --test public.csv --label income --rows 10000 --epsilon 8
+    aios learn submit task.toml --key alice --follow
     """
     from compute.sdk.learning import (
         ParentModel,
@@ -231,6 +231,11 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool = Fal
         warn(
             f"this task has neither masks nor an ε of at most {MEANINGFUL_MAX}, so a contributor "
             "declines it unless its owner has agreed to that"
+        )
+    if able and task.masking is not None:
+        warn(
+            "by default, a contributor declines a masked task unless its owner has named the "
+            "others with --partner, or approves the task"
         )
     if able and task.features is not None and not is_private:
         warn("their columns are not known yet: one that lacks a column declines in the first round")

@@ -12,7 +12,7 @@ from p2p_aios.ledger.compute.queries import Jobs, JobView, list_jobs
 from p2p_aios.rpc.jsonrpc.registry import Service, answer_query, method
 from p2p_aios.rpc.methods.transaction import submission_of
 from p2p_aios.types.compute import JobId, SubmitJob
-from p2p_aios.types.learning import SubmitTask, TaskId
+from p2p_aios.types.learning import SubmitTask, TaskId, check_protection_chosen
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Height
 
@@ -49,7 +49,7 @@ async def list_all_jobs(service: Service, asked: ListAllJobs) -> tuple[JobView, 
     return await service.backend.closed_jobs(asked.after, asked.limit)
 
 
-submit_task = submission_of("learn.submit", SubmitTask, TaskId)
+submit_task = submission_of("learn.submit", SubmitTask, TaskId, check_protection_chosen)
 
 
 METHODS: Final = (submit_job, list_all_jobs, submit_task)

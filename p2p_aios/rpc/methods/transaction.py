@@ -1,6 +1,6 @@
 """`tx.*`: submit a transaction and get its result."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
@@ -83,19 +83,23 @@ async def wait(service: Service, asked: WaitTransaction) -> TransactionStatus:
     return status
 
 
-def submission_of(name: str, kind: type, result: Any) -> Method:
+def submission_of[Kind](
+    name: str, kind: type[Kind], result: Any, check: Callable[[Kind], None] = lambda _: None
+) -> Method:
     """`tx.submit` with another name, for transactions whose action is a `kind`.
 
-    Raises Invalid(`action_wrong`) for other actions.
+    Raises Invalid(`action_wrong`) for other actions, and as `check`, which gets the action.
     """
 
     async def handle(service: Service, asked: SubmitTransaction) -> Hash:
-        found = type(decode_transaction(asked.raw, service.rulebook.vocabulary).body.action)
-        if found is not kind:
+        action = decode_transaction(asked.raw, service.rulebook.vocabulary).body.action
+        if type(action) is not kind:
+            found = type(action)
             raise Invalid(
                 "action_wrong",
                 f"the transaction contains {found.__name__}, but {kind.__name__} is expected",
             )
+        check(action)
         return await service.backend.submit(asked.raw, asked.replaces)
 
     handle.__doc__ = f"`tx.submit` for a transaction that contains {kind.__name__}."

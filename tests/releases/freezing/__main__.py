@@ -21,6 +21,7 @@ import trio
 from compute.contributor.commitments import CommitmentStore
 from compute.contributor.enrolment import default_folder, settle_chain
 from compute.contributor.rounds import COMMITMENTS
+from compute.planning.taskfile import read_task
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import save_keystore
@@ -93,7 +94,7 @@ def write_inputs() -> None:
 
 async def use_commands(stage: LiveStage) -> dict:
     await stage.until(lambda: stage.state.get(PROVIDERS, KEEPER.address))
-    *_, stored, _, registered, _, _, _, submitted = await aios(
+    *_, stored, _, registered, _, _, _ = await aios(
         "key import alice inputs/alice.pem --no-passphrase",
         "key import bob inputs/bob.pem --passphrase-file inputs/passphrase",
         "init frozen --key alice",
@@ -104,15 +105,19 @@ async def use_commands(stage: LiveStage) -> dict:
         "worker offer-rows inputs/secret.npz --rows 15",
         f"learn base --layers {COLUMNS},8,3 --out inputs/base.bin",
         "learn shard inputs/test.npz --out inputs/test.bin",
-        "learn submit inputs/task.toml",
         url=stage.url,
     )
+    # The command refuses a task without a protection, but the story's trainers state none.
+    draft = read_task(Path("inputs/task.toml"))
+    for blob in draft.uploads:
+        stage.blobs.put(blob)
+    task = await stage.submit(KEYS["alice"], draft.task)
     (kept,) = await aios("storage put visits", url=stage.url)
     return {
         "object": stored["object"],
         "dataset_object": kept["object"],
         "dataset": registered["receipt"]["events"][0]["dataset"],
-        "task": submitted["id"],
+        "task": task.hex(),
     }
 
 

@@ -84,7 +84,8 @@ def _train_child(scratch: Path) -> None:
 def _train_without_features(scratch: Path) -> None:
     aios(f"learn base --layers 4,5,3 --activation sigmoid --out {scratch}/base.bin")
     aios(f"learn shard tables/points-0.npz --out {scratch}/test.bin")
-    terms = 'name = "numbered"\nbase_file = "base.bin"\ntest_shard_file = "test.bin"\n'
+    terms = 'name = "numbered"\nprotection = "default"\n'
+    terms += 'base_file = "base.bin"\ntest_shard_file = "test.bin"\n'
     model = '[model]\nkind = "mlp"\nlayers = [4, 5, 3]\nactivation = "sigmoid"\n'
     _submit(scratch, "numbered", f"{terms}momentum = 0.5\n{model}")
 

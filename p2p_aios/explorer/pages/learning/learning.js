@@ -45,7 +45,7 @@ export function LearningPage() {
         <//>
       `}<//>
       <${Card} title="Submit a task" mark=${null}>
-        <p>Describe your model and your budget in a file. The network trains it.</p>
+        <p>Describe your model, your budget and the protection of the rows in a file. The network trains it.</p>
         <${Command} text="aios learn example > task.toml" />
         <${Command} text="aios learn submit task.toml --follow" />
       <//>
