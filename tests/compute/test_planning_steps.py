@@ -39,8 +39,8 @@ def tables(tmp_path, monkeypatch):
 
 
 def calls_in(function, *arguments, **options):
-    """How often each of STEPS runs. One summary decides the features. Besides, each table has its
-    own, in which the checks look for identifiers."""
+    """How often each of STEPS runs. One summary decides the features, and one finds the persons
+    of the test rows. Besides, each table has its own, in which the checks look for identifiers."""
     profile = cProfile.Profile()
     profile.runcall(function, *arguments, **options)
     calls = {entry.code: entry.callcount for entry in profile.getstats()}
@@ -52,8 +52,8 @@ def test_a_training_parses_opens_and_fits_once(monkeypatch, options):
     monkeypatch.setattr(training, "train_blocking", prepare_training)  # all before the network
     flags = [f"--{name}={value}" for name, value in options.items()]
     command = ["testnet", "train", *SITES, "--label", LABEL, "--test", TEST, *flags]
-    assert calls_in(main, command) == [1, 1, 4, 1 + 4, 1]
-    assert calls_in(train, SITES, LABEL, test=TEST, **options) == [1, 1, 4, 1 + 4, 1]
+    assert calls_in(main, command) == [1, 1, 4, 2 + 4, 1]
+    assert calls_in(train, SITES, LABEL, test=TEST, **options) == [1, 1, 4, 2 + 4, 1]
 
 
 def test_a_draft_and_a_task_file_parse_open_and_fit_once():
@@ -61,7 +61,7 @@ def test_a_draft_and_a_task_file_parse_open_and_fit_once():
         draft_task(SITES[0], LABEL, TaskWishes(epsilon=1), test=TEST)
 
     command = ["learn", "new", "--like", SITES[0], "--label", LABEL, "--test", TEST, "--epsilon=1"]
-    assert calls_in(draft) == calls_in(main, command) == [1, 1, 2, 1 + 2, 1]
+    assert calls_in(draft) == calls_in(main, command) == [1, 1, 2, 2 + 2, 1]
     assert calls_in(read_task, Path("task.toml")) == [0, 1, 1, 0, 0]
 
 
