@@ -79,7 +79,7 @@ def find_grids(samples: Mapping[str, NDArray[Any]]) -> dict[str, Grid]:
 
 def _keep_telling(sample: NDArray[Any]) -> Float64s:
     """Leave out what every float holds. Nothing is left of round numbers."""
-    values = sample[np.isfinite(sample) & (sample != 0)].astype(np.float64)
+    values: Float64s = sample[np.isfinite(sample) & (sample != 0)].astype(np.float64)
     return values if _has_remainder(values, _ROUND_STEP) else values[:0]
 
 
@@ -96,4 +96,5 @@ def _has_remainder(values: Float64s, step: float) -> bool:
 
 
 def _fit_into(values: Float64s, mantissa_bits: int) -> NDArray[np.bool_]:
-    return np.equal(values.view(np.uint64) & np.uint64((1 << 52 - mantissa_bits) - 1), 0)
+    lower_bits = values.view(np.uint64) & np.uint64((1 << 52 - mantissa_bits) - 1)
+    return np.logical_not(lower_bits)
