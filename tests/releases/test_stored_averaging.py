@@ -47,7 +47,7 @@ def test_both_studies_are_declined_and_run_anew(release, tmp_path):
             network.check_declined(said["open"][name])
             assert aios(RESEARCHER, f"verify study done/{name}")["verified"]
         network.adopt_newest()
-        assert [*map(run_anew, STUDIES)] == [4, 3]
+        assert [*map(run_anew, STUDIES)] == [5, 4]
         for name, values in read_weights("done/flower").items():
             np.testing.assert_allclose(read_weights("new/flower")[name], values, rtol=1e-6)
         for site in SITES:
