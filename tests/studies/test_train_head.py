@@ -65,10 +65,12 @@ def home(tmp_path, monkeypatch):
     return tmp_path / "home"
 
 
-def train(paths, rules=WILLING, **options):
+def train(paths, rules=WILLING, accepted=(), **options):
     order = order_study("train-head", **options)
     sites = [site_rows(path, order) for path in paths]
-    course = begin(ALGORITHM, settings_of(order), len(sites), rules, cohort=Cohort())
+    course = begin(
+        ALGORITHM, settings_of(order), len(sites), rules, cohort=Cohort(accepted=accepted)
+    )
     steps = list(course.run_locally(sites))
     result = course.result
     return SimpleNamespace(result=result, model=unpack_outcome(result), sites=sites, steps=steps)
@@ -174,7 +176,10 @@ def test_a_site_may_have_no_usable_image(base, tmp_path):
     farms = write_farms(tmp_path, 24)
     for path in farms[0].glob("*/*"):
         path.write_bytes(b"")
-    assert train(farms, base=base).model.classes.tolist() == ["green", "red"]
+    with pytest.raises(Invalid, match="give --accept empty-sites"):
+        train(farms, base=base)
+    trained = train(farms, accepted=("empty-sites",), base=base)
+    assert trained.model.classes.tolist() == ["green", "red"]
     with pytest.raises(Invalid, match="from 3 sites or more"):
         train(farms, replace(WILLING, allows_two_sites=False), base=base)
 

@@ -31,7 +31,7 @@ def test_the_message_api_with_momentum_keeps_names_types_and_state(tmp_path):
     assert (weights["weight"].dtype, weights["weight"].tolist()) == ("f4", [[1012.5, 12.5]])
     assert (weights["batches"].dtype, weights["batches"].shape, weights["batches"]) == ("i8", (), 9)
     assert [metrics[number, "evaluate", "seen"] for number in (1, 2)] == [1005, 1012.5]
-    assert [metrics[2, "train", name] for name in ("calls", "round", "pair[0]")] == [2, 2, 2 / 3]
+    assert [metrics[2, "train", name] for name in ("calls", "round", "pair[0]")] == [2, 2, 0.66667]
     assert result.facts["rows"] == 30
     ignored, *others = result.warnings
     assert "fraction_evaluate has no effect" in ignored
