@@ -10,7 +10,7 @@ import trio
 from compute.cluster import gateway
 from compute.cluster.attaching import run_attached
 from compute.cluster.environment import ensure_token
-from compute.cluster.raylet import HeadContact, RayletConfig
+from compute.cluster.raylet import RayletConfig
 from compute.contributor import worker
 from compute.contributor.api import BatchConsent, OperatorCluster, OwnCluster, OwnHead
 from compute.contributor.cluster_state import PROBATION_S, PROBATION_S_MAX, ClusterState
@@ -135,7 +135,7 @@ async def test_a_named_address_is_awaited(machine, server, tmp_path, caplog):
 async def test_an_attached_machine_joins_with_the_address_that_leads_to_the_head(
     machine, tmp_path, monkeypatch, addresses
 ):
-    monkeypatch.setattr(HeadContact, "_check", lambda _: None)
+    monkeypatch.setattr("compute.cluster.raylet.check_protection", lambda *_: None)
     ensure_token(token := tmp_path / "token")
     config, told = RayletConfig(tmp_path / "ray", OLD, token, tmp_path / "log"), []
     async with trio.open_nursery() as nursery:
@@ -156,7 +156,7 @@ async def test_a_contributor_of_an_operator_moves_with_its_actor(machine, tmp_pa
     async def close():
         pass
 
-    monkeypatch.setattr(HeadContact, "_check", lambda _: None)
+    monkeypatch.setattr("compute.cluster.raylet.check_protection", lambda *_: None)
     monkeypatch.setattr(worker, "_join", join)
     monkeypatch.setattr(worker, "default_answers", lambda _: None)
     monkeypatch.setattr(worker, "warn_of_unpaid", lambda _: None)
