@@ -43,7 +43,7 @@ def sites(tmp_path, frames):
 
 
 def mean_of(sites, where, column="cd4"):
-    return ask(sites, "regress", where, formula=f"{column} ~ 1")
+    return ask(sites, "regress", where, formula=f"{column} ~ 1", accept="zip")
 
 
 @pytest.mark.parametrize(
