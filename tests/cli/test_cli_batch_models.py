@@ -79,7 +79,8 @@ def run_locally(run, task, source, model, out):
 @pytest.mark.parametrize("name", ["trees", "tuned"])
 def test_predictions_are_those_of_model_predict_whatever_the_neighbours(run, name):
     run_locally(run, "predict", f"{name}.csv", name, out := f"{name}.out.csv")
-    lines = [line.rpartition(",")[0] for line in Path(out).read_text().splitlines()]
+    added = 2 if name == "tuned" else 1  # `is_cut` and `error`
+    lines = [line.rsplit(",", added)[0] for line in Path(out).read_text().splitlines()]
     assert lines == run("model", "predict", name, f"{name}.csv").out.splitlines()
     chosen = choose_model("predict", name)
     check_part(
