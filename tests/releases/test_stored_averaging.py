@@ -48,8 +48,10 @@ def test_both_studies_are_declined_and_run_anew(release, tmp_path):
             assert aios(RESEARCHER, f"verify study done/{name}")["verified"]
         network.adopt_newest()
         assert [*map(run_anew, STUDIES)] == [5, 4]
-        for name, values in read_weights("done/flower").items():
-            np.testing.assert_allclose(read_weights("new/flower")[name], values, rtol=1e-6)
+        then, now = read_weights("done/flower"), read_weights("new/flower")
+        np.testing.assert_allclose(now["weight"], then["weight"], rtol=1e-6)
+        # In each of six rounds, the dither may round the counter's mean up.
+        assert then["batches"] <= now["batches"] <= then["batches"] + 6
         for site in SITES:
             check = aios(site, "worker log --check")["check"]
             assert (check["is_complete"], check["studies"]["confirmed"]) == (True, 6), check
