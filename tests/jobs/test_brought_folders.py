@@ -8,6 +8,7 @@ from safetensors.numpy import load_file
 from compute.batch.api import read_record
 from compute.contributor.pool.process import BatchConsent
 from p2p_aios.types.pretrained import AllowedBases
+from tests.disk import files_with
 from tests.jobs.buying import account, check_run, refusal
 from tests.jobs.inputs import ACT, CHAT, CLASSIFY, EMBED, RERANK, by_default, write_inputs
 from tests.jobs.network import job_network
@@ -53,8 +54,7 @@ def test_a_confidential_folder_reaches_no_disk_and_is_verified_after_a_move(net,
     summary = aios(*by_default(CLASSIFY), "-o", "secret.csv", "--yes")
     check_run(net, aios, CLASSIFY, summary, before)
     secret = load_file("classifier/model.safetensors")["classifier.weight"].tobytes()
-    files = [path for path in net.layout.root.rglob("*") if path.is_file()]
-    assert not [path for path in files if secret in path.read_bytes()]
+    assert not files_with(secret, net.layout.root)
     shutil.move("classifier", "moved")
     assert "--model must name" in refusal(aios, "verify", "job", "secret.csv")
     assert aios("verify", "job", "secret.csv", "--model", "moved", "--all")["repeated"] > 0

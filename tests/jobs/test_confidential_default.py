@@ -15,6 +15,7 @@ from compute.sdk.buying.confidential.batch import ConfidentialBatch
 from compute.sdk.buying.confidential.terms import PROGRAM_BYTES
 from p2p_aios import jobs
 from p2p_aios.errors import Invalid, Unavailable
+from tests.disk import files_with
 from tests.jobs.buying import account, interrupted, refusal
 from tests.jobs.confidential import Purchase
 from tests.jobs.inputs import EMBED, TRAIN, by_default
@@ -53,8 +54,8 @@ def test_workers_of_only_public_parts_are_refused_and_get_nothing(net, aios):
 @pytest.mark.usefixtures("workers")
 def test_no_row_reaches_the_disk_of_a_node(net, aios):
     def is_stored(text):
-        paths = [*net.layout.root.rglob("*"), *net.parts.chain.blobs.root.rglob("*")]
-        return any(text.encode() in path.read_bytes() for path in paths if path.is_file())
+        roots = (net.layout.root, net.parts.chain.blobs.root)
+        return any(files_with(text.encode(), root) for root in roots)
 
     def embed(text, *flags):
         Path("row.csv").write_text(f"text\n{text}\n")

@@ -42,6 +42,7 @@ from p2p_aios.types.confidential import DisputePart, PayParts
 from p2p_aios.types.pretrained import NONE_ALLOWED
 from testnet.ensemble.roster import AIOS
 from testnet.lab.attack.false_label import changing_a_label
+from tests.disk import read_files
 from tests.jobs.buying import WAIT_S_MAX, account, alice, ask, refusal, wait_until
 from tests.jobs.confidential import killed
 from tests.jobs.inputs import TRAIN, by_default
@@ -181,7 +182,7 @@ def test_no_file_of_a_node_or_a_worker_has_rows_or_states(net):
     seen = []
 
     def look(*_):
-        seen.extend(it.read_bytes() for it in net.layout.root.rglob("*") if it.is_file())
+        seen.extend(read_files(net.layout.root).values())
 
     with killed(PayParts, is_sent=False, after=0):
         purchase.run(terms_for(check=0))

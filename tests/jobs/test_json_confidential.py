@@ -9,6 +9,7 @@ from compute.batch.api import read_key
 from compute.service.confidential import OPERATOR_READS, STILL_SHARED
 from p2p_aios.types.node_jobs import JOB_FILES, OUTPUT
 from tests.compute.export.training import TEST
+from tests.disk import files_with
 from tests.jobs.buying import ask, wait_until
 from tests.jobs.json_caller import API_KEY, EMBEDDING, configure
 from tests.live import openai_batches as api
@@ -43,9 +44,7 @@ def test_no_row_stays_outside_the_folder_of_the_jobs(node, net):
     assert "verdict" not in str(first["notes"])
     assert not node.call("blob.has", cid=file)
     assert node.http.get(f"/job/{first['id']}/{OUTPUT}.job.key").status_code == 404
-    for path in net.layout.root.rglob("*"):
-        if path.is_file() and jobs not in path.parents:
-            assert b"very private" not in path.read_bytes(), path
+    assert all(jobs in path.parents for path in files_with(b"very private", net.layout.root))
     one, other = (
         ask(net, lambda client, job=job: client.job(bytes.fromhex(job["batch"]))).specification
         for job in (first, second)

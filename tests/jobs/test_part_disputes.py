@@ -2,7 +2,6 @@
 
 import json
 import re
-from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -27,6 +26,7 @@ from p2p_aios.storage.objects.part_keys import PartKey
 from p2p_aios.types.compute import RetireWorker
 from p2p_aios.types.confidential import CheckStage, PayParts
 from tests.compute.export.training import TEST
+from tests.disk import read_files
 from tests.jobs.buying import wait_until
 from tests.jobs.hand_buyer import ROWS, HandPart
 from tests.jobs.orders import PAYMENT
@@ -91,10 +91,8 @@ def test_a_false_accusation_costs_nothing_and_leaves_no_plain_byte(net, honest):
     assert part.accuse(0).ending() == PAID
     keys = [part.cipher.key.secret, part.cipher.key.outer.secret, *task.spec.blobs]
     secrets = [b"canary", good.value, *task.blobs, *keys, *(it.hex().encode() for it in keys)]
-    for path in net.layout.root.rglob("*"):
-        with suppress(IsADirectoryError, FileNotFoundError):
-            content = path.read_bytes()
-            assert not any(secret in content for secret in secrets), path
+    for path, content in read_files(net.layout.root).items():
+        assert not any(secret in content for secret in secrets), path
 
 
 def test_rubbish_goes_back(net, honest):

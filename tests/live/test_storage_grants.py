@@ -33,6 +33,7 @@ from testnet.ensemble.guests import Guest, joined
 from testnet.folder.creation import Wish
 from testnet.folder.digits import digits_task
 from testnet.folder.layout import Layout, Plan, WorkerPlan
+from tests.disk import files_with
 from tests.live.changed_testnet import LAGGING
 from tests.live.standing_testnet import Standing, add_digits, standing_testnet
 from tests.live.stored_digits import register_digits, store_digits
@@ -121,6 +122,6 @@ async def check_locked(client: Client, cid: Cid, *readers: KeyPair) -> None:
 
 def find_readable(layout: Layout, plan: Plan) -> list[Path]:
     """Files of the nodes that contain a part of the dataset as plain text."""
-    files = [path for node in plan.nodes for path in layout.node(node.name).rglob("*")]
-    assert len(files) > 100
-    return [path for path in files if path.is_file() and MARK in path.read_bytes()]
+    folders = [layout.node(node.name) for node in plan.nodes]
+    assert sum(1 for folder in folders for _ in folder.rglob("*")) > 100
+    return [path for folder in folders for path in files_with(MARK, folder)]

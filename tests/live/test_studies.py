@@ -9,7 +9,7 @@ import signal
 import struct
 import subprocess
 import tempfile
-from contextlib import chdir, suppress
+from contextlib import chdir
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -42,6 +42,7 @@ from testnet.trials import network as training
 from testnet.trials.study import open_sites
 from testnet.trials.study_network import LocalSites
 from tests.compute.pretrained.tiny import write_image_model
+from tests.disk import read_files
 from tests.live.aios_here import AiosHere
 from tests.live.manual import run, steps_of, text_of
 from tests.releases.trained.stored import unpacked
@@ -148,14 +149,6 @@ def forms_of_totals(folder: Path, key: bytes) -> tuple[set[bytes], bytes]:
             if len(set(data)) >= 7:
                 forms |= {data, str(value).encode()}
     return forms, sums
-
-
-def read_files(folder: Path) -> dict[Path, bytes]:
-    files = {}
-    for file in filter(Path.is_file, folder.rglob("*")):
-        with suppress(FileNotFoundError):  # a draft of the running node
-            files[file] = file.read_bytes()
-    return files
 
 
 def find_forms(forms: set[bytes], folder: Path) -> list[tuple[Path, bytes]]:
