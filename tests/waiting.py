@@ -2,6 +2,7 @@
 
 import signal
 
+import httpx
 import pytest
 import trio
 import trio.testing
@@ -15,6 +16,12 @@ async def wait_until_idle():
     while trio.testing.active_thread_count():
         await trio.testing.wait_all_threads_completed()
         await trio.testing.wait_all_tasks_blocked()
+
+
+async def wait_for_rpc(url):
+    """The port of a node is open while its RPC process still starts, and a client gives up soon."""
+    async with httpx.AsyncClient(timeout=None, trust_env=False) as http:
+        await http.head(url)
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)

@@ -29,6 +29,7 @@ from testnet.data.digits import load_digits_split
 from tests.live.aios_here import AiosHere
 from tests.node.founders import ALICE, BOB, PARAMS, Founders
 from tests.rpc.world import TASK
+from tests.waiting import wait_for_rpc
 
 pytestmark = pytest.mark.slow
 
@@ -85,6 +86,7 @@ async def running(founders, folder, **settings):
     keys = NodeKeys(founders.peer(0), founders.validators[0])
     async with trio.open_nursery() as nursery:
         serving = await nursery.start(serve_node, config, founders.genesis, keys)
+        await wait_for_rpc(serving.url)
         async with Client(serving.url) as client:
             yield Driven(serving, client)
         nursery.cancel_scope.cancel()

@@ -26,6 +26,7 @@ from tests.ledger.studies.sites import OFFER, join, request
 from tests.live.test_private_peers import PRIVATE, VALIDATOR
 from tests.node.founders import FEE, Founders, key
 from tests.node.rounds.scene import STRANGER, SUBMITTER, UNIT, item, plain_sum, refused, until
+from tests.waiting import wait_for_rpc
 
 NORTH, SOUTH, BYSTANDER = map(key, ("north", "south", "bystander"))
 SITES = NORTH, SOUTH
@@ -53,6 +54,7 @@ class Network:
         )
         arguments = config, self.founders.genesis, NodeKeys(key(name), None)
         self.nodes.append(await self.nursery.start(serve_node, *arguments))
+        await wait_for_rpc(self.nodes[-1].url)
         return self.nodes[-1]
 
     async def act(self, signer, action):
