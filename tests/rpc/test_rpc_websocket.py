@@ -217,7 +217,7 @@ async def test_client_that_stops_reading_is_dropped_and_others_are_served(
             await ask(reader, "subscribe", ["blocks"])
             final = await backend.finalize()
             await reader.get_message()
-            with trio.fail_after(30):
+            with trio.fail_after(600):  # Megabytes must pass before the buffers are full.
                 while backend.feed.count < 2:
                     await trio.sleep(0.01)
                 while backend.feed.count == 2:
