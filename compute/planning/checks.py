@@ -53,10 +53,10 @@ def check_copies(request: TaskRequest, tables: Sequence[LoadedTable], warn: OnWa
     hashes = hash_contents(tables, request.label, wishes)
     public, private = hashes[-1], np.concatenate(hashes[:-1])
     if request.is_sample:
-        if _stands_in(request, tables) or not has_copies(private, public):
+        if request.has_test_as_sample or not (has_copies(private, public) or _are_equal(*tables)):
             return
-        overlap = f"{count_common(public, private):,} of {len(public):,} test rows are also in "
-        overlap += "the sample"
+        common, rows = count_common(public, private), tables[-1].table.num_rows
+        overlap = f"{common or rows:,} of {rows:,} test rows are also in the sample"
         if wishes.masked or wishes.privacy.clip:
             raise wrong_wish(
                 "test",
@@ -108,7 +108,7 @@ def note_doubts(
     wishes, sites = request.wishes, tables[: len(request.tables)]
     if request.is_sample:
         warn_of_unknown(features, test, warn)
-    if _stands_in(request, tables):
+    if request.has_test_as_sample:  # It says nothing of private rows.
         if wishes.person and wishes.has_guarantee:
             if not wishes.accepts_repeats:
                 raise refuse_row_epsilon("--person says that persons have several rows")
@@ -208,11 +208,6 @@ def _try_private(
     if unused := part.table.num_rows - applied.labelled + applied.unknown:
         counts = f"{unused:,} of {part.table.num_rows:,}"
         warn(f"{part.path}: {counts} rows have no label that the test table has")
-
-
-def _stands_in(request: TaskRequest, tables: Sequence[LoadedTable]) -> bool:
-    """Whether the public table is also the sample, and so says nothing of private rows."""
-    return request.is_sample and tables[0].table.equals(tables[-1].table)
 
 
 def _object(request: TaskRequest, overlap: str, warn: OnWarning) -> None:

@@ -1,5 +1,6 @@
 """What a user gives to the planner: tables, the column to learn, and wishes."""
 
+import os
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -34,6 +35,14 @@ class TaskRequest:
     def is_test_only(self) -> bool:
         """Whether the features and all else that the task publishes come only from `test`."""
         return self.is_sample or self.wishes.is_private
+
+    @property
+    def has_test_as_sample(self) -> bool:
+        """Whether one file or table was given for both. A copy is somebody's rows."""
+        given = self.tables[0], self.test
+        if all(isinstance(table, str | os.PathLike) for table in given):
+            return self.is_sample and len(set(map(os.path.abspath, given))) == 1
+        return self.is_sample and self.tables[0] is self.test
 
     @property
     def code(self) -> tuple[str, ...]:

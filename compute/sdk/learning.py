@@ -84,11 +84,12 @@ HELD_FILE: Final = "test-rows.parquet"
 NO_WISHES: Final = TaskWishes()
 _PROTECTIONS: Final = (
     "is not chosen, and updates can reveal the rows behind them: give --epsilon for a guarantee, "
-    "--masked to publish only their sums, or else --protection default or --protection none"
+    "--masked with each --contributor to publish only their sums, or else --protection default or "
+    "--protection none"
 )
 _UNPROTECTED: Final = (
-    "is not chosen, and a recommendation has no differential privacy: give --masked to publish "
-    "only the sums of its updates, or else --protection none"
+    "is not chosen, and a recommendation has no differential privacy: give --masked with each "
+    "--contributor to publish only the sums of its updates, or else --protection none"
 )
 
 

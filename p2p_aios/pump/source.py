@@ -84,7 +84,7 @@ def require_libraries() -> None:
     if missing := [name for name in LIBRARIES if importlib.util.find_spec(name) is None]:
         raise Invalid(
             "pump_not_installed",
-            f"the data pump needs {missing[0]}: install AIOS with the extra `pump`",
+            f'the data pump needs {missing[0]}: install AIOS with the extra `pump`, as ".[pump]"',
         )
 
 

@@ -82,6 +82,16 @@ def test_a_task_that_protects_rows_does_not_publish_those_of_its_sample(wishes):
         draft_task(clinic(0), "ill", TaskWishes(**wishes), test=clinic(0)[:40], contributors=sites)
 
 
+def test_a_copy_of_the_whole_sample_is_refused_unless_one_file_is_named_twice(tmp_path):
+    site, copy, wishes = tmp_path / "site.csv", tmp_path / "copy.csv", TaskWishes(epsilon=8)
+    for path in (site, copy):
+        clinic(0).to_csv(path, index=False)
+    for sample, test in ((site, copy), (clinic(0), clinic(0)), (site, clinic(0))):
+        with pytest.raises(Invalid, match=r"wish_malformed.* test rows are also in the sample"):
+            draft_task(sample, "ill", wishes, test=test)
+    assert draft_task(str(copy), "ill", wishes, test=copy).task.guarantee
+
+
 def test_without_protection_a_sample_with_public_rows_gets_a_warning():
     warnings, wishes = [], TaskWishes(protection="none")
     draft_task(clinic(0), "ill", wishes, test=clinic(0)[:40], on_warning=warnings.append)
