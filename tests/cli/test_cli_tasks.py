@@ -183,9 +183,9 @@ def test_a_wrong_wish_writes_nothing(run, options, message):
 
 
 def test_no_note_about_a_column_that_is_not_used(run):
-    codes = pyarrow.array(["x", *map(str, range(299))])
-    for name in ("mine.csv", "test.csv"):
-        pyarrow.csv.write_csv(TRAIN.append_column("ticket", codes), name)
+    for name, rows in (("mine.csv", TRAIN), ("test.csv", TEST)):
+        codes = pyarrow.array(["x", *map(str, range(len(rows) - 1))])
+        pyarrow.csv.write_csv(rows.append_column("ticket", codes), name)
     assert "no plain number" not in new(run, "--kind", "ticket=ignore").err
     assert "no plain number" in new(run, "--kind", "ticket=text", "--force").err
 
