@@ -22,12 +22,12 @@ from testnet.trials.study import StudyNetwork
 
 VALUES: Final = 20_000
 EXAMPLES: Final = (10, 10, 20)
-"""Of the three sites. Their shares are powers of two, so that a mean is exact."""
+"""Of the three sites. So a mean of whole units is a whole number of quarters."""
 NODE_KILLS_EVERY: Final = 5
 KILL_DELAY_S_MAX: Final = 1.5
 """About a round, so that a kill may meet any part of one."""
 WATCH_S: Final = 0.2
-_UNIT: Final = 2.0**-14
+_QUARTER: Final = 2.0**-16
 
 
 def measure_endurance(
@@ -46,17 +46,17 @@ def measure_endurance(
         "finished_rounds": finished,
         "app_errors": len(list(scratch.glob("failed-*"))),
         "unequal_rounds": len(seen) - finished,
-        "wrong_weights": int((weights != walk_undisturbed(rounds)).sum()),
+        "wrong_weights": int((weights // _QUARTER != walk_undisturbed(rounds)).sum()),
     }
 
 
 def walk_undisturbed(rounds: int) -> NDArray[np.float64]:
-    """Calculate the last weights of `peers.flower_walk`, without Flower and without a study."""
+    """Calculate the last weights of `peers.flower_walk` in quarters of its unit, without Flower."""
     units, places = np.zeros(VALUES), np.arange(VALUES)
     for number in range(1, rounds + 1):
         steps = [(units // 1 + places * (site + 1) + number) % 1021 for site in range(3)]
         units = np.average(steps, axis=0, weights=EXAMPLES)
-    return units * _UNIT
+    return 4 * units
 
 
 async def _disturb_study(

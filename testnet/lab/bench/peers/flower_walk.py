@@ -1,4 +1,4 @@
-"""A small Flower app that now and then fails, and whose means are exact in a float32.
+"""A small Flower app that now and then fails, and whose weights are whole units and a bit.
 
 Each step depends on the weights, the site and `context.state`. So a turn that is lost or done twice
 changes all later weights. The benchmark copies this file into an app.
@@ -15,6 +15,8 @@ from flwr.serverapp import ServerApp
 from flwr.serverapp.strategy import FedAvg
 
 UNIT: Final = 2.0**-14
+MARGIN: Final = 0.1
+"""Of a unit. It keeps a mean above a whole number of units, however the sites round."""
 
 client = ClientApp()
 server = ServerApp()
@@ -35,7 +37,7 @@ def train(message: Message, context: Context) -> Message:
         failure.touch()
         raise MemoryError("as when another job has taken the GPU for a moment")
     units = (old // UNIT + np.arange(old.size) * (site + 1) + memory["turns"]) % 1021
-    arrays = ArrayRecord({"w": Array((units * UNIT).astype("f4"))})
+    arrays = ArrayRecord({"w": Array(((units + MARGIN) * UNIT).astype("f4"))})
     metrics = MetricRecord({"num-examples": context.node_config["examples"]})
     return Message(RecordDict({"arrays": arrays, "metrics": metrics}), reply_to=message)
 
