@@ -23,7 +23,8 @@ from testnet.data.digits import load_digits_split
 from tests.sources import PACKAGES, ROOT
 
 INSTALLED = os.environ.get("AIOS_WHEEL", "")
-COMMAND_S_MAX = 300
+COMMAND_S_MAX = 900
+"""The first testnet compiles its kernels at a low priority, so a busy machine takes long."""
 LAYERS = ("--layers", "64,64,10")
 TRAIN = "testnet train site-a.csv site-b.csv site-c.csv --label income --test test.csv -o model"
 IMPORT_ALL = """
